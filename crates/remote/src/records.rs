@@ -15,6 +15,8 @@ use crate::segment::SegmentMetadata;
 pub const METADATA_TOPIC: &str = "__remote_log_metadata";
 /// The topic with which a cluster proves that a store is its own. Kafka does not have it.
 pub const OWNER_TOPIC: &str = "__remote_log_owner";
+/// Begins the client id with which a broker writes these topics. Kafka's settings cannot change it.
+pub const CLIENT_ID_PREFIX: &str = "__remote_log_metadata_client_";
 
 /// Returns whether brokers keep their knowledge of the store in this topic.
 pub fn is_own_topic(name: &str) -> bool {

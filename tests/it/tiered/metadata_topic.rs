@@ -35,7 +35,7 @@ fn a_segment_takes_less_than_150_bytes() {
 }
 
 #[test]
-fn the_topics_cannot_be_deleted_cut_or_repartitioned() {
+fn the_topics_cannot_be_written_deleted_cut_or_repartitioned() {
     let tiered = Tiered::start(1, &[]);
     tiered.fill("t", "1");
     for topic in [METADATA_TOPIC, OWNER_TOPIC] {
@@ -49,6 +49,7 @@ fn the_topics_cannot_be_deleted_cut_or_repartitioned() {
             assert!(!refused.status.success() && format!("{refused:?}").contains("Tiered storage needs topic"), "{line}: {refused:?}");
         }
         assert_eq!(tiered.delete_records(topic, -1), ErrorCode::PolicyViolation);
+        assert_eq!(tiered.leader(topic).produce(topic, 0, batch(&["a copy"]), -1).error_code, ErrorCode::InvalidTopicException.code());
     }
     tiered.alter_brokers("log.retention.ms=1000,log.retention.bytes=1000");
 }
@@ -115,7 +116,9 @@ fn an_empty_list_beside_an_empty_store_does_not_move_the_log_start() {
 fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
     let mut tiered = Tiered::start(2, &[]);
     tiered.tool(&format!("kafka-topics --create --topic {METADATA_TOPIC} --replica-assignment 2 --config retention.ms=-1"));
-    assert_eq!(tiered.leader(METADATA_TOPIC).produce(METADATA_TOPIC, 0, batch(&["not a record of Kafka's"]), -1).error_code, 0);
+    let mut apache = tiered.leader(METADATA_TOPIC);
+    apache.client_id = "__remote_log_metadata_client_7_producer";
+    assert_eq!(apache.produce(METADATA_TOPIC, 0, batch(&["not a record of Kafka's"]), -1).error_code, 0);
     tiered.fill("t", "1");
     tiered.take(2).terminate();
     tiered.take(1).terminate();

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use ottla_remote::records::is_own_topic;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::args::Options;
@@ -80,7 +81,11 @@ impl Selection {
 
     pub(super) async fn in_cluster(&self, admin: &Admin, label: &str) -> anyhow::Result<Vec<String>> {
         let listed = if self.named.is_empty() { admin.list_topics().await? } else { Vec::new() };
-        self.among(listed.into_iter().filter(|topic| !topic.is_internal).map(|topic| topic.name).collect(), label)
+        // The list of remote segments is true only of its own cluster.
+        self.among(
+            listed.into_iter().filter(|topic| !topic.is_internal && !is_own_topic(&topic.name)).map(|topic| topic.name).collect(),
+            label,
+        )
     }
 
     pub(super) fn in_folder(&self, session: &mut Session, dir: &Path) -> anyhow::Result<Vec<String>> {

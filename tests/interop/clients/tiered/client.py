@@ -108,7 +108,8 @@ def values(topic: str, partitions: int) -> list[str]:
 
 def announce(topic: str, topic_id: str, count: int) -> None:
     """Lists a finished segment for each of a topic's first offsets, although the store has none."""
-    writer, now = Producer({**COMMON, "enable.idempotence": True}), int(time.time() * 1000)
+    writer = Producer({**COMMON, "enable.idempotence": True, "client.id": "__admin_client"})
+    now = int(time.time() * 1000)
     partition = bytes([len(topic) + 1]) + topic.encode() + bytes.fromhex(topic_id) + bytes(5)
     finished = struct.pack(">iqbbx", 1, now, 0, 1)
     for offset in range(count):

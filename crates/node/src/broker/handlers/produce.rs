@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use ottla_remote::records::{CLIENT_ID_PREFIX, is_own_topic};
 
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
@@ -281,7 +282,9 @@ async fn append_topic(shared: &Shared<'_>, topic: TopicProduceData, topic_at: us
         refusal = broker.access(ctx).for_partitions(topic.partition_data.len()).check(Write, Resource::topic(&response.name)).err();
     }
     let is_counted = refusal.is_none() && image.topics.topic(&response.name).is_some();
-    if topic_name::is_internal(&response.name)
+    // Differs: in Kafka a copy of all topics can write another cluster's deletions into the list of segments.
+    let is_of_broker = || ctx.client_id.as_deref().is_some_and(|id| id.starts_with(CLIENT_ID_PREFIX));
+    if (topic_name::is_internal(&response.name) || (broker.tiering.is_some() && is_own_topic(&response.name) && !is_of_broker()))
         && image.topics.topic(&response.name).is_some()
         && ctx.client_id.as_deref() != Some(ADMIN_CLIENT_ID)
     {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_remote::records::CLIENT_ID_PREFIX;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -101,7 +102,7 @@ impl OwnTopics {
 
     fn with(replicas: Arc<Replicas>, controller: ControllerHandle, listener: String, credentials: NodeCredentials) -> OwnTopics {
         let options = ConnectionOptions {
-            client_id: format!("__remote_log_metadata_client_{}", replicas.broker_id()),
+            client_id: format!("{CLIENT_ID_PREFIX}{}", replicas.broker_id()),
             setup_timeout: WAIT,
             request_timeout: RESPONSE_LIMIT,
             send_buffer: None,
