@@ -102,16 +102,33 @@ fn kafka_17801_transactions_over_many_segments_and_both_tiers_read_as_on_disk() 
 
 #[test]
 fn an_abort_stays_known_when_the_disk_has_lost_its_snapshots_and_indexes() {
+    assert_outcome_survives(false, |_| ());
+}
+
+#[test]
+fn the_marker_decides_where_the_manifest_is_the_plug_ins() {
+    for ends_in_commit in [false, true] {
+        assert_outcome_survives(ends_in_commit, |tiered| {
+            for path in tiered.objects("t").iter().filter(|path| path.extension().is_some_and(|it| it == "rsm-manifest")) {
+                let text = std::fs::read_to_string(path).expect("read");
+                std::fs::write(path, [text.split_once(",\"ottla\":").expect("our fields").0, "}}"].concat()).expect("written");
+            }
+        });
+    }
+}
+
+fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tiered)) {
     let mut tiered = Tiered::start(1, &[]);
     tiered.create("t", "1", &[]);
     let mut connection = tiered.leader("t");
     let mut producer = Producer::new(&mut connection, "p", true);
-    for (count, commits) in [(2, true), (22, false)] {
+    for (count, commits) in [(2, true), (22, ends_in_commit)] {
         (0..count).for_each(|number| assert_eq!(producer.send("t", 0, &value(number)), ErrorCode::None));
         producer.finish(commits);
     }
     tiered.await_offset("t", EARLIEST_LOCAL, 21);
     assert_eq!(tiered.take(1).terminate(), Some(0));
+    change_store(&tiered);
     for lost in super::fixture::files(&tiered.data(1).join("t-0")) {
         if lost.extension().is_some_and(|it| it == "snapshot" || it == "txnindex" || it == "index") {
             std::fs::remove_file(lost).expect("removed");
@@ -122,7 +139,9 @@ fn an_abort_stays_known_when_the_disk_has_lost_its_snapshots_and_indexes() {
         let request = FetchRequest { isolation_level: 1, ..fetch_request("t", 0, offset) };
         let data =
             wait_for("records", || Some(only_partition(tiered.leader("t").call(&request, 12))).filter(|it| !bytes_of(it).is_empty()));
-        batches(&data).into_iter().for_each(|(offset, _, is_dropped)| assert_eq!(is_dropped, offset > 2, "offset {offset}"));
+        batches(&data)
+            .into_iter()
+            .for_each(|(offset, _, is_dropped)| assert_eq!(is_dropped, offset > 2 && !ends_in_commit, "offset {offset}"));
     }
 }
 

@@ -144,7 +144,8 @@ impl RemoteStorage {
         self.open_after(last).await
     }
 
-    async fn open_after(&self, last: &SegmentMetadata) -> Result<Vec<OpenTxn>, RemoteError> {
+    /// As [`RemoteStorage::open_txns`], at the end of one segment.
+    pub async fn open_after(&self, last: &SegmentMetadata) -> Result<Vec<OpenTxn>, RemoteError> {
         let (snapshot, aborted) = (self.index(last, IndexType::ProducerSnapshot).await?, self.aborted_txns(last).await?);
         let mut open = Vec::new();
         for producer in snapshot_producers(&snapshot).expect("the download has checked the snapshot") {

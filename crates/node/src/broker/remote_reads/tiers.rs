@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_remote::list::Span;
-use ottla_remote::{AbortedTxn, RemoteError, RemoteStorage, is_abort_marker};
+use ottla_remote::{AbortedTxn, OpenTxn, RemoteError, RemoteStorage, is_abort_marker};
 
 use crate::broker::tiering::Tier;
 use crate::protocol::batch::Batches;
@@ -45,6 +45,12 @@ fn of_segment(span: &Span) -> impl FnOnce(RemoteError) -> Failure {
     move |error| Failure::Store(format!("{error} (the segment of the offsets {} to {})", span.segment.start_offset, span.end_offset))
 }
 
+/// Adds an abort whose marker comes after the read, in place of an entry that has it begin too late.
+fn add_open(found: &mut Vec<AbortedTransaction>, txn: AbortedTransaction) {
+    found.retain(|other| other.producer_id != txn.producer_id || other.first_offset < txn.first_offset);
+    found.push(txn);
+}
+
 pub(super) struct Tiers<'a> {
     tier: &'a Tier,
     storage: &'a RemoteStorage,
@@ -71,7 +77,7 @@ impl<'a> Tiers<'a> {
         };
         let mut aborted = self.aborted(span.as_ref().map_or(offset, |span| span.start_offset), to).await?;
         if let Some(span) = span {
-            self.add_forgotten(&span, to, &mut aborted).await?;
+            self.add_forgotten(&span, &records, to, &mut aborted).await?;
         }
         Ok(Read { records, aborted })
     }
@@ -111,16 +117,59 @@ impl<'a> Tiers<'a> {
 
     /// Adds the aborts before `to` that the span's manifest has and later indexes lack. A replica that
     /// has lost its producer snapshots cannot index where a transaction began in the store.
-    async fn add_forgotten(&self, span: &Span, to: i64, found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
-        let Some(listed) = self.storage.aborted_txns(&span.segment).await.map_err(of_segment(span))? else { return Ok(()) };
+    async fn add_forgotten(&self, span: &Span, records: &[u8], to: i64, found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
+        let Some(listed) = self.storage.aborted_txns(&span.segment).await.map_err(of_segment(span))? else {
+            return self.add_by_markers(span, records, found).await;
+        };
         for txn in &listed[listed.partition_point(|txn| txn.last_offset <= span.end_offset)..] {
             let known = AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
             if txn.first_offset < to && !found.contains(&known) && self.is_aborted_here(span, txn).await? {
-                found.retain(|other| other.producer_id != txn.producer_id || other.first_offset < txn.first_offset);
-                found.push(known);
+                add_open(found, known);
             }
         }
         Ok(())
+    }
+
+    /// The same for a segment without a manifest of ours. Its producer snapshot says which transactions
+    /// of `records` are open at its end, and their markers decide.
+    async fn add_by_markers(&self, span: &Span, records: &[u8], found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
+        let open = self.storage.open_after(&span.segment).await.map_err(of_segment(span))?;
+        for txn in &open {
+            let known = AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
+            let is_read = Batches::new(records).map_while(Result::ok).any(|batch| {
+                let header = batch.header();
+                header.producer_id == txn.producer_id && header.base_offset >= txn.first_offset && header.record_count > 0
+            });
+            if is_read && !found.contains(&known) && self.ends_in_abort(span, &open, txn).await? {
+                add_open(found, known);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads on from `span` to the marker of `txn`, and notes those of the other `open` ones on the way.
+    async fn ends_in_abort(&self, span: &Span, open: &[OpenTxn], txn: &OpenTxn) -> Result<bool, Failure> {
+        let mut search = self.tier.marker_searches.resume(span.segment.id, &self.log, span.end_offset + 1);
+        loop {
+            if let Some(&aborts) = search.aborts.get(&txn.producer_id) {
+                return Ok(aborts);
+            }
+            let from = search.next_offset;
+            let (records, _) = self.batches(from, SEARCH_BYTES, FetchIsolation::HighWatermark).await?;
+            for batch in Batches::new(&records).map_while(Result::ok) {
+                let header = batch.header();
+                if header.is_control() && open.iter().any(|it| it.producer_id == header.producer_id) {
+                    search.aborts.entry(header.producer_id).or_insert_with(|| is_abort_marker(batch.bytes()));
+                }
+                (search.next_offset, search.epoch) = (header.next_offset(), Some(header.partition_leader_epoch));
+            }
+            if search.next_offset == from {
+                let (id, offset) = (txn.producer_id, txn.first_offset);
+                return Err(Failure::Store(format!("the transaction of producer {id} at offset {offset} has no marker yet")));
+            }
+            self.tier.marker_searches.keep(span.segment.id, &search);
+            tokio::task::consume_budget().await;
+        }
     }
 
     /// Returns whether this log too aborts a transaction that is open after `span`. Its history can

@@ -8,6 +8,7 @@
 mod deleted_topics;
 mod limits;
 mod lists;
+mod marker_searches;
 mod own_topics;
 mod ownership;
 mod replica;

@@ -9,6 +9,7 @@ use ottla_remote::{IndexType, RemoteError, SegmentMetadata};
 use tokio::sync::Notify;
 
 use super::lists::Lists;
+use super::marker_searches::MarkerSearches;
 use super::status::TopicCounters;
 use super::{key_of, locked, text};
 use crate::broker::config::tiering::TieringConfig;
@@ -25,6 +26,7 @@ pub(crate) struct Tier {
     pub(super) settings: TieringConfig,
     pub(super) lists: Lists,
     pub(super) news: News,
+    pub(crate) marker_searches: MarkerSearches,
     counters: Mutex<BTreeMap<String, TopicCounters>>,
 }
 
@@ -62,7 +64,13 @@ impl News {
 
 impl Tier {
     pub(crate) fn new(settings: TieringConfig) -> Arc<Tier> {
-        Arc::new(Tier { settings, lists: Lists::default(), news: News::default(), counters: Mutex::default() })
+        Arc::new(Tier {
+            settings,
+            lists: Lists::default(),
+            news: News::default(),
+            marker_searches: MarkerSearches::default(),
+            counters: Mutex::default(),
+        })
     }
 
     pub(super) fn count(&self, topic: &str, count: impl FnOnce(&mut TopicCounters)) {
