@@ -6,7 +6,10 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, ControlRecord, NO_SEQUENCE};
+use ottla_wire::protocol::compression::Compression;
 
 use crate::segment::SegmentMetadata;
 
@@ -34,6 +37,16 @@ pub struct OpenTxn {
     pub first_offset: i64,
     /// Only decided records are uploaded, but only our manifests record the decision.
     pub is_aborted: Option<bool>,
+}
+
+impl OpenTxn {
+    /// Returns a batch in place of the lost marker. It aborts unless the commit is known.
+    pub fn marker(&self, offset: i64, leader_epoch: i32, time_ms: i64) -> Result<Bytes, BatchError> {
+        let marker = BatchBuilder::new(Compression::None).base_offset(offset).partition_leader_epoch(leader_epoch);
+        let mut marker = marker.producer(self.producer_id, self.producer_epoch, NO_SEQUENCE).transactional(true).control(true);
+        marker.append_control(time_ms, &ControlRecord::end_transaction(self.is_aborted == Some(false), self.coordinator_epoch.max(0)))?;
+        marker.finish()
+    }
 }
 
 impl History {

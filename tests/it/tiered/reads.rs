@@ -146,6 +146,25 @@ fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tier
 }
 
 #[test]
+fn an_empty_leader_ends_the_open_transactions_as_they_had_ended() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create("t", "1", &[]);
+    let [mut a, mut b] = [(); 2].map(|()| tiered.leader("t"));
+    let mut producers = [Producer::new(&mut a, "a", true), Producer::new(&mut b, "b", true)];
+    (0..14_i64).for_each(|number| assert_eq!(producers[number as usize % 2].send("t", 0, &value(number)), ErrorCode::None));
+    producers[0].finish(true);
+    producers[1].finish(false);
+    tiered.await_offset("t", EARLIEST_LOCAL, 10);
+    assert_eq!(tiered.take(1).terminate(), Some(0));
+    std::fs::remove_dir_all(tiered.data(1).join("t-0")).expect("removed");
+    tiered.start_node(1);
+    let request = FetchRequest { isolation_level: 1, ..fetch_request("t", 0, 0) };
+    let data = wait_for("records", || Some(only_partition(tiered.leader("t").call(&request, 12))).filter(|it| !bytes_of(it).is_empty()));
+    assert_eq!((data.last_stable_offset, data.high_watermark), (12, 12));
+    assert_eq!(batches(&data).iter().map(|batch| batch.2).collect::<Vec<_>>(), [false, true].repeat(5));
+}
+
+#[test]
 fn kafka_15388_gaps_from_former_compaction_read_as_on_disk() {
     let node = Node::start(&[PATIENT, SMALL_CHUNKS, ("log.cleaner.backoff.ms", "50")]);
     node.create(1);

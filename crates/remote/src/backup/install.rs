@@ -21,13 +21,13 @@ use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::batch::{BatchBuilder, Batches, ControlRecord, NO_SEQUENCE};
-use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::batch::Batches;
 
 use super::cluster::values;
 use super::partition::RestoredPartition;
 use super::plan::{BROKER_EPOCH, Plan, SNAPSHOT};
 use super::store::{Result, Store, blocking, failed, side_by_side};
+use crate::OpenTxn;
 
 /// The file that marks a directory while it is being restored. It holds the new cluster's id.
 pub const UNFINISHED: &str = "restore-unfinished";
@@ -81,14 +81,12 @@ fn end(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Result<()> {
         return Err(failed(format!("it ends at {} instead of {}", log.log_end_offset(), partition.end_offset)));
     }
     let active = log.active_producers();
-    for producer in partition.producers.iter().filter(|producer| producer.open_since.is_some()) {
+    for producer in &partition.producers {
+        let Some(first_offset) = producer.open_since else { continue };
         let coordinator_epoch = active.iter().find(|it| it.producer_id == producer.id).map_or(0, |it| it.coordinator_epoch.max(0));
-        let marker = BatchBuilder::new(Compression::None).base_offset(log.log_end_offset()).partition_leader_epoch(partition.leader_epoch);
-        let mut marker = marker.producer(producer.id, producer.epoch, NO_SEQUENCE).transactional(true).control(true);
-        marker
-            .append_control(time_ms, &ControlRecord::end_transaction(producer.is_aborted == Some(false), coordinator_epoch))
-            .map_err(failed)?;
-        log.append_as_follower(&marker.finish().map_err(failed)?).map_err(failed)?;
+        let (producer_id, producer_epoch, is_aborted) = (producer.id, producer.epoch, producer.is_aborted);
+        let open = OpenTxn { producer_id, producer_epoch, coordinator_epoch, first_offset, is_aborted };
+        log.append_as_follower(&open.marker(log.log_end_offset(), partition.leader_epoch, time_ms).map_err(failed)?).map_err(failed)?;
     }
     log.update_high_watermark(log.log_end_offset());
     // The first batch may begin before the log does.

@@ -13,7 +13,7 @@ use crate::replication::follower::Position;
 use crate::replication::gaps::Gaps;
 use crate::replication::host::Host;
 use crate::replication::replica_log::ReplicaLog;
-use crate::storage::errors::{AppendError, ReadError};
+use crate::storage::errors::{AppendError, ReadError, StorageError};
 
 /// Whether an empty log means that a tiered partition has no records. A replica is also empty when it is
 /// new, has lost its disk, was cut below its local start, or was killed during a rebuild.
@@ -42,7 +42,10 @@ impl<L: ReplicaLog> State<L> {
         let is_clean = self.standing == Standing::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
         let is_trusted = is_clean || self.standing == Standing::Compared || self.leading_since.is_some() || registration.leader_epoch == 0;
         let has_tiered = || host.image().topics.topic(METADATA_TOPIC).is_some() || is_restored(&host.image());
-        let must_ask = !is_trusted && log.log_start_offset() == log.log_end_offset() && has_tiered();
+        let end = log.log_end_offset();
+        // A log that was just rebuilt lacks the markers of the transactions that are open in the store.
+        let is_empty = || log.log_start_offset() == end || (log.local_log_start_offset() == end && log.last_stable_offset() < end);
+        let must_ask = !is_trusted && is_empty() && has_tiered();
         if must_ask { Standing::AwaitsStore } else { Standing::Unknown }
     }
 }
@@ -54,7 +57,8 @@ impl Partition {
     }
 
     /// Begins to lead in `leader_epoch`, after the remote records with this start and end if there are any.
-    pub(crate) fn lead_after(&self, leader_epoch: i32, remote: Option<(i64, RemoteEnd)>) -> Result<(), ErrorCode> {
+    /// The batches beside them end the transactions that are open there.
+    pub(crate) fn lead_after(&self, leader_epoch: i32, remote: Option<(i64, RemoteEnd, Vec<u8>)>) -> Result<(), ErrorCode> {
         self.check_disk()?;
         let begun = {
             let mut state = self.state_mut();
@@ -63,7 +67,19 @@ impl Partition {
                 return Ok(());
             }
             let log = state.log.clone().ok_or(ErrorCode::KafkaStorageError)?;
-            remote.filter(|_| log.is_tiered()).map_or(Ok(()), |(start, end)| log.continue_after(start, &end)).and_then(|()| {
+            let inherit = |(start, end, markers): (i64, RemoteEnd, Vec<u8>)| -> Result<(), StorageError> {
+                log.continue_after(start, &end)?;
+                if markers.is_empty() {
+                    return Ok(());
+                }
+                match log.append_as_follower(&markers) {
+                    Ok(_) => log.flush(),
+                    Err(AppendError::Storage(error)) => Err(error),
+                    Err(error) => Err(StorageError::new(log.dir(), std::io::Error::other(error.to_string()))),
+                }
+            };
+            let remote = remote.filter(|(_, end, _)| log.is_tiered() && end.next_offset >= log.log_end_offset());
+            remote.map_or(Ok(()), inherit).and_then(|()| {
                 state.standing = Standing::Compared;
                 state.take_role(&self.host, true)
             })

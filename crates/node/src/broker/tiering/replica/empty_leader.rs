@@ -41,7 +41,20 @@ impl Round<'_> {
                 partition.topic_partition(),
                 segment.end_offset
             );
-            remote = Some((start, end));
+            // Their coordinators have ended them before the upload, and send no marker again. A producer's
+            // next marker would decide in place of the lost one.
+            let (open, mut markers) = (tiering.storage().open_after(&segment).await.map_err(advice)?, Vec::new());
+            for (offset, txn) in (end.next_offset..).zip(open) {
+                markers.extend_from_slice(&txn.marker(offset, leader_epoch, tiering.clock.now_ms()).map_err(text)?);
+                let outcome = match txn.is_aborted {
+                    Some(true) => "stays aborted",
+                    Some(false) => "stays committed, but may lack its last records",
+                    None => "is aborted, because the store does not say how it ended",
+                };
+                let (name, id, first) = (partition.topic_partition(), txn.producer_id, txn.first_offset);
+                tracing::warn!("{name}: the transaction of producer {id} at offset {first} {outcome}");
+            }
+            remote = Some((start, end, markers));
         }
         tiering.limits.on_disk(move || partition.lead_after(leader_epoch, remote).map_err(|code| text(code.message()))).await?;
         self.again_in(0);
