@@ -261,3 +261,24 @@ fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
     assert_eq!(tiered.local_segments(1, "t"), [20, 30]);
     tiered.assert_has("t", 0..35);
 }
+
+#[test]
+fn an_eligible_replica_leaves_its_gap_to_the_store_and_keeps_the_rest() {
+    let mut tiered = Tiered::start(2, &[]);
+    tiered.create("t", "1:2", &[KEEPS_ALL, "min.insync.replicas=2"]);
+    tiered.produce("t", 0..45);
+    tiered.await_offset("t", LATEST_TIERED, 39);
+    stop(&mut tiered, 2);
+    tiered.alter("t", "local.retention.bytes=25000");
+    tiered.await_offset("t", EARLIEST_LOCAL, 20);
+    tiered.alter("t", "local.retention.bytes=-2,remote.log.copy.disable=true");
+    assert!(tiered.tool("kafka-topics --describe --topic t").contains("\tElr: 2"));
+    for suffix in ["log", "index", "timeindex"] {
+        std::fs::remove_file(tiered.data(2).join(format!("t-0/{:020}.{suffix}", 10))).expect("removed");
+    }
+    tiered.start_node(2);
+    await_isr(&tiered, "t", &[1, 2]);
+    assert_eq!(tiered.local_segments(2, "t"), [20, 30, 40]);
+    stop(&mut tiered, 1);
+    tiered.assert_has("t", 0..45);
+}

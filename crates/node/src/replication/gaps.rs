@@ -34,6 +34,11 @@ impl Gaps {
         self.unconfirmed.front().map_or(log.end, |gap| gap.start)
     }
 
+    /// Returns the end of the gap that the follower asks about.
+    pub(super) fn first_end(&self) -> Option<i64> {
+        self.unconfirmed.front().map(|gap| gap.end)
+    }
+
     /// Notes that the records before `offset` were deleted.
     pub(super) fn forget_below(&mut self, offset: i64) {
         self.unconfirmed.retain(|gap| gap.end > offset);

@@ -51,6 +51,15 @@ impl Log {
         is_uploaded
     }
 
+    /// Deletes the segments that end by `offset` from the disk. The caller knows that they are uploaded.
+    #[doc(hidden)]
+    pub fn shed_before(&self, offset: i64) -> Result<(), StorageError> {
+        let mut writer = self.open_writer()?;
+        let segments = self.all_segments();
+        let count = segments.iter().skip(1).take_while(|next| self.is_tiered() && next.base_offset() <= offset).count();
+        self.note_unless_full(self.delete_locally(&mut writer, &segments, count))
+    }
+
     /// Returns how many of the first segments should leave the disk. It looks at the uploaded ones and
     /// at one more.
     fn count_due(&self, segments: &[Arc<Segment>], tier: &TierConfig) -> Result<usize, StorageError> {

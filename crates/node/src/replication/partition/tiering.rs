@@ -150,22 +150,30 @@ impl Partition {
         Some(log_end_offset.saturating_add_unsigned(bytes / offset_bytes))
     }
 
-    /// Empties the log of this follower, which continues after a remote segment.
+    /// Empties the log of this follower, which continues after a remote segment. One that can be elected
+    /// keeps its later records, and leaves only those up to its gap to the store.
     pub(in crate::replication) fn continue_after(
         &self,
         leader_epoch: i32,
         start: i64,
         end: &RemoteEnd,
     ) -> Result<Position, PartitionAppendError> {
-        let is_in_sync = self.registration().isr.contains(&self.host.broker_id);
+        let registration = self.registration();
+        let can_lead = registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id);
         let refusal = |reason: &str| Err(AppendError::UnexpectedAppendOffset(reason.to_owned()));
         self.follow(leader_epoch, |log| {
             if !log.is_tiered() || start < 0 {
                 return refusal("this broker and the leader do not agree yet that the topic is tiered");
             }
             // Only a replica that has asked about a gap can be ahead of the uploads.
-            if is_in_sync && end.next_offset < log.log_end_offset() {
-                return refusal("this replica may have a hole, and keeps its later records until it has left the ISR");
+            if can_lead && end.next_offset < log.log_end_offset() {
+                let gap_end = self.gaps().first_end().filter(|gap_end| *gap_end <= end.next_offset.min(log.high_watermark()));
+                let Some(gap_end) = gap_end else {
+                    return refusal("this replica may have a hole, and keeps its later records while it can be elected");
+                };
+                log.shed_before(gap_end)?;
+                self.gaps().forget_below(gap_end);
+                return Ok(());
             }
             log.continue_after(start, end)?;
             *self.gaps() = Gaps::default();
