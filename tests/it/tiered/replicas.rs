@@ -282,3 +282,31 @@ fn an_eligible_replica_leaves_its_gap_to_the_store_and_keeps_the_rest() {
     stop(&mut tiered, 1);
     tiered.assert_has("t", 0..45);
 }
+
+#[test]
+fn a_replica_copies_what_it_has_skipped_when_tiering_is_switched_off() {
+    for is_away in [false, true] {
+        let mut tiered = Tiered::start(2, &[]);
+        tiered.create("t", "1", &[KEEPS_ALL]);
+        tiered.produce("t", 0..35);
+        tiered.await_offset("t", LATEST_TIERED, 29);
+        assert_eq!(tiered.delete_records("t", 3), ErrorCode::None);
+        reassign(&tiered, &[1, 2]);
+        await_isr(&tiered, "t", &[1, 2]);
+        assert!(tiered.local_segments(2, "t")[0] >= 30);
+        if is_away {
+            stop(&mut tiered, 2);
+        }
+        tiered.alter("t", "remote.storage.enable=false,remote.log.delete.on.disable=true");
+        if is_away {
+            tiered.start_node(2);
+        }
+        tiered.await_log(2, "now has all records from offset 3 on");
+        await_isr(&tiered, "t", &[1, 2]);
+        tiered.produce("t", 35..37);
+        stop(&mut tiered, 1);
+        tiered.assert_has("t", 3..37);
+        restart(&mut tiered, 2, &[]);
+        assert_eq!(tiered.offset("t", EARLIEST), 3);
+    }
+}

@@ -351,25 +351,27 @@ impl LogDirs {
 
     /// Gives a copy the partition's name, and makes it the partition's log in place of `current`.
     fn install(&self, topic_partition: &TopicPartition, future: &Hosted, current: Option<&Log>) -> Result<Arc<Log>, StorageError> {
-        let log = self.install_copy(topic_partition, future, current.unwrap_or(&future.log), current, |copy| Ok(copy.to_owned()))?;
+        let source: &Log = current.unwrap_or(&future.log);
+        let log = self.install_copy(topic_partition, future, source.earliest_start(), source, current, |copy| Ok(copy.to_owned()))?;
         self.futures().remove(topic_partition);
         self.moves.announced().remove(topic_partition);
         Ok(log)
     }
 
-    /// As `install`. The copy gets the offsets of `source`, and the producers of `current`.
+    /// As `install`. The copy gets the high watermark of `source`, and the producers of `current`.
     /// `make_room` gets the closed copy's directory, frees the partition's name and returns where the
     /// copy is then.
     pub(super) fn install_copy(
         &self,
         topic_partition: &TopicPartition,
         future: &Hosted,
+        log_start_offset: i64,
         source: &Log,
         current: Option<&Log>,
         make_room: impl FnOnce(&Path) -> Result<PathBuf, StorageError>,
     ) -> Result<Arc<Log>, StorageError> {
         let dir = &self.dirs[future.dir];
-        let (log_start_offset, high_watermark) = (source.earliest_start(), source.high_watermark());
+        let high_watermark = source.high_watermark();
         future.log.flush()?;
         for (name, offset) in [(LOG_START_OFFSET_CHECKPOINT, log_start_offset), (HIGH_WATERMARK_CHECKPOINT, high_watermark)] {
             dir.health.note_unless_full(dir.health.checkpoints.set(name, topic_partition, offset))?;

@@ -15,6 +15,7 @@
 //! log before the old log goes, so a start takes it if that is gone already.
 
 use std::cell::Cell;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -27,6 +28,10 @@ use crate::storage::log::repair::{RepairError, Source, sound_batches};
 use crate::storage::log::{Log, LogOptions};
 
 const STEP_BYTES: usize = 1 << 20;
+/// The most steps between the sync of a copy and the moment when appends must wait.
+const CATCH_UP_STEPS: usize = 64;
+/// Nobody knows the size of a backfill, so it ends where less than this is free.
+const SPARED_BYTES: u64 = 256 << 20;
 
 /// A copy that is being made. It is deleted when this is dropped before its end.
 pub struct Rebuild<'a> {
@@ -35,7 +40,9 @@ pub struct Rebuild<'a> {
     current: Hosted,
     copy: Hosted,
     truncations: u64,
-    /// If the log is compacted: the offset from which on its own batches are copied.
+    /// The offsets before the log that the copy gets too.
+    backfill: Option<Range<i64>>,
+    /// If the log is compacted or backfilled: the offset from which on its own batches are copied.
     own_from: Cell<Option<i64>>,
     /// Lets a compacted log's own batches take over where its source is damaged.
     pub mixes: bool,
@@ -76,7 +83,17 @@ impl LogDirs {
         let options = LogOptions::new(&path, topic_partition.clone(), log.config(), self.options.clock.clone());
         let copy = Log::open(LogOptions { topic_id: log.topic_id(), log_start_offset: start, had_clean_shutdown: true, ..options });
         let copy = Hosted { dir: current.dir, log: Arc::new(copy.inspect_err(|_| drop(fs::remove_dir_all(&path)))?) };
-        Ok(Rebuild { dirs: self, sources, current, copy, truncations, own_from: Cell::new(own_from), mixes: false })
+        Ok(Rebuild { dirs: self, sources, current, copy, truncations, own_from: Cell::new(own_from), backfill: None, mixes: false })
+    }
+
+    /// As [`LogDirs::begin_rebuild`], for a copy that begins at `start`, before the log.
+    #[doc(hidden)]
+    pub fn begin_backfill<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source], start: i64) -> Result<Rebuild<'a>, RepairError> {
+        let (mut rebuild, own_start) = (self.begin_rebuild(log, sources)?, log.log_start_offset());
+        rebuild.copy.log.truncate_fully_and_start_at(start)?;
+        rebuild.own_from.set(rebuild.own_from.get().or(Some(own_start)));
+        rebuild.backfill = Some(start..own_start);
+        Ok(rebuild)
     }
 }
 
@@ -84,7 +101,16 @@ impl Rebuild<'_> {
     /// Copies the next batches. Returns false if there were none.
     pub fn step(&self) -> Result<bool, RepairError> {
         let (current, copy) = (&self.current.log, &self.copy.log);
-        if copy.log_end_offset() < current.local_log_start_offset() {
+        if let Some(backfill) = &self.backfill {
+            if current.local_log_start_offset() != backfill.end
+                || current.config().cleanup_policy.compact != copy.config().cleanup_policy.compact
+            {
+                return Err(failed("the log has changed meanwhile"));
+            }
+            if fs::space(&copy.dir())?.1 < SPARED_BYTES {
+                return Err(failed("the disk has too little space for a new copy of the log"));
+            }
+        } else if copy.log_end_offset() < current.local_log_start_offset() {
             copy.begin_as_copy_of(current)?;
         }
         let offset = copy.log_end_offset();
@@ -147,6 +173,19 @@ impl Rebuild<'_> {
         Ok(!batches.is_empty())
     }
 
+    /// Copies and syncs until little is left for [`Rebuild::finish`].
+    pub fn catch_up(&self, is_stopping: impl Fn() -> bool) -> Result<(), RepairError> {
+        let step = || if is_stopping() { Err(failed("the broker stops")) } else { self.step() };
+        while step()? {}
+        self.flush()?;
+        for _ in 0..CATCH_UP_STEPS {
+            if !step()? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Syncs the copy, so that [`Rebuild::finish`] has little to wait for.
     pub fn flush(&self) -> Result<(), RepairError> {
         Ok(self.copy.log.flush()?)
@@ -166,24 +205,27 @@ impl Rebuild<'_> {
         }
         self.flush()?;
         let _paused = current.cleaning().abort_and_pause();
-        let (damage, aside) = (current.damage(), damage::create_aside_dir(&current.dir(), topic_partition)?);
-        for damage in damage.iter().filter(|_| self.own_from.get().is_none()) {
-            damage::set_aside(&damage.path, damage.bytes.clone(), &aside)?;
+        let damage = current.damage();
+        let is_repair = self.backfill.is_none() || !damage.is_empty();
+        let aside = is_repair.then(|| damage::create_aside_dir(&current.dir(), topic_partition)).transpose()?;
+        if let (Some(aside), None) = (&aside, self.own_from.get()) {
+            damage.iter().try_for_each(|damage| damage::set_aside(&damage.path, damage.bytes.clone(), aside))?;
         }
         let (dir, has_made_room) = (&dirs.dirs[self.current.dir], Cell::new(false));
         let make_room = |copy: &Path| {
             let future = dir.path.join(set_aside_name(topic_partition, FUTURE_DIR_SUFFIX));
             has_made_room.set(true);
             fs::rename(copy, &future)?;
-            match self.own_from.get() {
+            match self.own_from.get().and(aside.as_ref()) {
                 // Its sound batches are not in the copy either, so all of it is kept.
-                Some(_) => current.set_aside(&damage::unused(&aside.join("log")))?,
+                Some(aside) => current.set_aside(&damage::unused(&aside.join("log")))?,
                 None => dirs.discard(topic_partition, &self.current)?,
             }
             Ok(future)
         };
         let knows_producers = damage.iter().all(|damage| damage.spoils == Spoils::Nothing);
-        let installed = dirs.install_copy(topic_partition, &self.copy, current, knows_producers.then_some(current), make_room);
+        let start = self.backfill.as_ref().map_or_else(|| current.earliest_start(), |backfill| backfill.start);
+        let installed = dirs.install_copy(topic_partition, &self.copy, start, current, knows_producers.then_some(current), make_room);
         if let (Err(error), true) = (&installed, has_made_room.get()) {
             // The log may be closed now. Only a start can go on from there.
             dir.health.fail(&StorageError::new(&error.path, std::io::Error::other(error.reason.to_string())));

@@ -72,6 +72,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     if config.can_tier() {
         every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| broker.replicas.roll_for_uploads());
         every(0, SWEEP_INTERVAL_MS, |broker| broker.replicas.keep_room_for_uploads());
+        every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, repairs::backfill::run);
     }
     every(initial, config.log_retention_check_interval_ms, |broker| {
         broker.replicas.log_dirs().delete_old_segments();

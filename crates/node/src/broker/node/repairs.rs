@@ -4,6 +4,7 @@
 //! Most repairs take one fetch. A leader whose repair takes longer hands the partition over, if that
 //! helps its readers.
 
+pub(super) mod backfill;
 mod peer;
 
 use std::collections::BTreeSet;
@@ -40,8 +41,6 @@ const HAND_OVER_AGAIN_AFTER: Duration = Duration::from_secs(60);
 const MIX_AFTER: Duration = Duration::from_secs(20);
 /// When no replica has given the batches for this long, readers get an error that they do not retry.
 const LOST_AFTER: Duration = Duration::from_secs(30);
-/// The most steps of a rebuild between its sync and the moment when appends must wait.
-const CATCH_UP_STEPS: usize = 64;
 
 /// Why a log is still damaged.
 struct Failure {
@@ -226,14 +225,7 @@ fn rebuild(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, sources:
     let mut rebuild = broker.replicas.log_dirs().begin_rebuild(log, sources)?;
     rebuild.mixes = mixes;
     info!("{topic_partition}: making a new copy of the log, because its damage cannot be repaired in place");
-    let step = || if broker.is_stopping() { Err(RepairError::Failed("the broker stops".to_owned())) } else { rebuild.step() };
-    while step()? {}
-    rebuild.flush()?;
-    for _ in 0..CATCH_UP_STEPS {
-        if !step()? {
-            break;
-        }
-    }
+    rebuild.catch_up(|| broker.is_stopping())?;
     let damage = log.damage();
     partition.replace_log(|| rebuild.finish().map(Some))?;
     broker.replicas.share_syncs(partition);

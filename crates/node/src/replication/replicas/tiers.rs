@@ -5,7 +5,7 @@
 //! that its directory is lost, so other replicas lead and Metadata lists this one as offline.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use tracing::{error, info, warn};
 
 use super::{Replicas, key_of};
 use crate::common::topic_partition::TopicPartition;
-use crate::metadata::image::{MetadataImage, TopicImage};
+use crate::metadata::image::{ConfigResource, MetadataImage, TopicImage};
 use crate::replication::leader_session::PartitionKey;
 use crate::replication::partition::Partition;
 use crate::replication::tier::{RemoteTier, is_tiered};
@@ -51,6 +51,8 @@ struct State {
     rolled_for_followers: BTreeMap<TopicPartition, u64>,
     /// The logs that lack epochs, each with the time of its next try and the number of tries.
     incomplete: BTreeMap<TopicPartition, (u64, u32)>,
+    /// Likewise the logs that may start after their leader's, because tiering was switched off.
+    switched_off: BTreeMap<TopicPartition, (u64, u32)>,
 }
 
 impl Tiers {
@@ -120,6 +122,9 @@ impl Replicas {
     pub(super) fn tier_or_refuse(&self, topic: &TopicImage, name: &TopicPartition, config: Option<TierConfig>) -> bool {
         if let Some(log) = self.log_dirs.log(name).filter(|log| log.topic_id().is_none_or(|id| id == topic.id)) {
             self.set_tier_config(&log, config);
+            if config.is_none() && log.log_start_offset() > 0 && may_be_switched_off(&self.host.image(), &topic.name) {
+                self.tiers.state().switched_off.insert(name.clone(), (0, 0));
+            }
         }
         if config.is_none() || self.tiers.remote.get().is_some() {
             return false;
@@ -155,6 +160,26 @@ impl Replicas {
             }
         }
         was_refused
+    }
+
+    /// Calls `backfill` for the partitions whose tiering was switched off, until it succeeds. Called about
+    /// once a second.
+    pub(crate) fn backfill_with(&self, backfill: impl Fn(&Arc<Partition>) -> Result<(), String>) {
+        if !self.loaded.load(Ordering::SeqCst) {
+            return;
+        }
+        let now_ms = self.host.clock.monotonic_ms();
+        let due: Vec<_> = self.tiers.state().switched_off.extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms).collect();
+        for (name, (_, tries)) in due {
+            let Ok(partition) = self.partition(&name.topic, name.partition) else { continue };
+            if let Err(problem) = backfill(&partition) {
+                if tries % 4 == 3 {
+                    warn!("{name}: this replica may lack its leader's oldest records, which are lost if it is elected: {problem}");
+                }
+                let due_ms = self.host.clock.monotonic_ms() + (1000 << (tries / 4).min(10));
+                self.tiers.state().switched_off.entry(name).or_insert((due_ms, tries + 1));
+            }
+        }
     }
 
     /// Passes on which logs have asked for a look.
@@ -204,6 +229,11 @@ impl Replicas {
             }
         }
     }
+}
+
+/// Switching tiering off needs this config, so it still shows after a restart.
+fn may_be_switched_off(image: &MetadataImage, topic: &str) -> bool {
+    image.configs.value(&ConfigResource::topic(topic), "remote.log.delete.on.disable").is_some()
 }
 
 async fn complete_history(remote: &dyn RemoteTier, partition: &Partition) -> Result<(), String> {

@@ -24,7 +24,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) struct Peer<'a> {
     broker: &'a Broker,
     partition: &'a Partition,
-    id: i32,
+    pub(super) id: i32,
+    /// Its log start offset at the last read that succeeded.
+    pub(super) log_start_offset: Cell<i64>,
     /// The code in its last answer, unless it has given none.
     last_answer: Cell<Option<ErrorCode>>,
 }
@@ -34,13 +36,18 @@ impl<'a> Peer<'a> {
     pub(super) fn all(broker: &'a Broker, partition: &'a Partition) -> Vec<Peer<'a>> {
         let registration = partition.registration();
         let others = registration.replicas.iter().filter(|&&id| id != broker.node_id());
-        let mut peers: Vec<Peer<'a>> = others.map(|&id| Peer { broker, partition, id, last_answer: Cell::new(None) }).collect();
+        let mut peers: Vec<Peer<'a>> =
+            others.map(|&id| Peer { broker, partition, id, log_start_offset: Cell::new(-1), last_answer: Cell::new(None) }).collect();
         peers.sort_by_key(|peer| !peer.is_in_sync());
         peers
     }
 
     pub(super) fn has_answered(&self) -> bool {
         self.last_answer.get().is_some()
+    }
+
+    pub(super) fn is_out_of_range(&self) -> bool {
+        self.last_answer.get() == Some(ErrorCode::OffsetOutOfRange)
     }
 
     pub(super) fn has_denied(&self) -> bool {
@@ -86,7 +93,10 @@ impl Source for Peer<'_> {
         let code = ErrorCode::from_code(data.as_ref().map_or(response.error_code, |data| data.error_code));
         self.last_answer.set(Some(code));
         match code {
-            ErrorCode::None => Ok(data.and_then(|data| data.records?.as_bytes().cloned()).unwrap_or_default()),
+            ErrorCode::None => {
+                self.log_start_offset.set(data.as_ref().map_or(-1, |data| data.log_start_offset));
+                Ok(data.and_then(|data| data.records?.as_bytes().cloned()).unwrap_or_default())
+            }
             ErrorCode::TopicAuthorizationFailed => Err("denies this broker Read on the topic".to_owned()),
             ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage => Err(format!("cannot read offset {offset} either")),
             error => Err(format!("answers {}", error.name())),
