@@ -310,3 +310,31 @@ fn a_replica_copies_what_it_has_skipped_when_tiering_is_switched_off() {
         assert_eq!(tiered.offset("t", EARLIEST), 3);
     }
 }
+
+#[test]
+fn check_drops_no_record_that_the_store_may_have() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create("t", "1", &[KEEPS_ALL]);
+    tiered.produce("t", 0..35);
+    tiered.await_offset("t", LATEST_TIERED, 29);
+    stop(&mut tiered, 1);
+    let data = tiered.data(1);
+    let damage = |offset: i64| {
+        let file = std::fs::File::options().write(true).open(data.join(format!("t-0/{offset:020}.log"))).expect("opened");
+        std::os::unix::fs::FileExt::write_all_at(&file, b"x", 500).expect("written");
+    };
+    let check = |words: &str| {
+        std::process::Command::new(env!("CARGO_BIN_EXE_ottla")).arg("check").arg(&data).args(words.split(' ')).output().expect("runs")
+    };
+    damage(10);
+    for words in ["--repair", "--accept-loss t-0", "--accept-loss t-0 --uploads-end t-0:30", "--repair --uploads-end t-1:0"] {
+        let output = check(words);
+        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("--uploads-end t-0:10"), "{output:?}");
+    }
+    tiered.start_node(1);
+    tiered.assert_has("t", 0..35);
+    stop(&mut tiered, 1);
+    damage(20);
+    let output = check("--accept-loss t-0 --uploads-end t-0:20");
+    assert!(output.status.success(), "{output:?}");
+}

@@ -21,12 +21,13 @@ use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
 use ottla_log::storage::partition_metadata;
 
 /// Checks the directory of the metadata log, and compares its contents with `logs` and with
-/// `missing`, the partitions that have no log. Notes which logs are compacted.
+/// `missing`, the partitions that have no log. Notes which logs are compacted or tiered.
 pub(super) fn check(
     dir: &Path,
     logs: &mut [CheckedLog],
     missing: &[(PathBuf, TopicPartition)],
     findings: &mut Vec<Finding>,
+    tiered: &mut Vec<PathBuf>,
 ) -> Result<(), StorageError> {
     let mut metadata = Metadata { findings, loader: MetadataLoader::new(Arc::default()), is_whole: true, loaded_to: 0 };
     let paths = fs::list(dir)?;
@@ -42,6 +43,7 @@ pub(super) fn check(
             _ => {}
         }
     }
+    tiered.extend(logs.iter().filter(|log| is_tiered(metadata.loader.next(), log)).map(|log| log.dir.clone()));
     if metadata.is_whole && metadata.loader.next().features.metadata_version.is_some() {
         let image = metadata.loader.next().clone();
         logs.iter().filter(|log| !log.dir.ends_with(CLUSTER_METADATA_DIR)).for_each(|log| metadata.check_log(&image, log));
@@ -52,6 +54,11 @@ pub(super) fn check(
         logs.iter().filter(|log| !log.was_compacted).for_each(|log| metadata.gap_found(log));
     }
     Ok(())
+}
+
+fn is_tiered(image: &MetadataImage, log: &CheckedLog) -> bool {
+    let enable = image.configs.value(&ConfigResource::topic(log.topic_partition.topic.clone()), "remote.storage.enable");
+    enable.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }
 
 /// Returns whether the log is compacted, or may have been compacted earlier.

@@ -24,6 +24,7 @@ mod remote;
 mod replicas;
 mod report;
 mod start;
+mod uploads;
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;
@@ -67,6 +68,11 @@ pub(super) fn command() -> Command {
                 "TOPIC-PARTITION",
                 "Take the damaged bytes out of a log that no other replica can repair, and keep the rest; the broker must not be running",
             ),
+            args::value(
+                "uploads-end",
+                "TOPIC-PARTITION:OFFSET",
+                "Let --repair or --accept-loss drop a tiered log's records from this offset on, which the store lacks; may be repeated",
+            ),
             args::file(
                 "config",
                 "Say whether the node with this server.properties can change from Apache Kafka to ottla; it may be running",
@@ -86,6 +92,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
         return super::help(session, command(), true, true);
     }
     options.only_with("topic", &["remote"])?;
+    options.only_with("uploads-end", &["repair", "accept-loss"])?;
     if let Some(bucket) = Remote::read(session, &options)? {
         return remote::run(session, &options, &bucket);
     }
@@ -139,7 +146,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
         return Ok(Exit::SUCCESS);
     }
     if let Some(name) = options.value("accept-loss")? {
-        take_damage_out(session, name, &report.logs)?;
+        take_damage_out(session, &options, name, &report)?;
         report = look(session, &nodes)?;
     }
     if is_in_use && !report.findings.is_empty() {
@@ -154,6 +161,9 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
         report.findings = twice;
     }
     if options.has("repair") && !report.findings.is_empty() {
+        for log in report.logs.iter().filter(|log| log.repairable > 0) {
+            uploads::spare(&options, &report, log, log.end_offset)?;
+        }
         let first = report.findings.clone();
         for directory in &directories {
             repair_checkpoints(directory)?;
@@ -174,12 +184,19 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
     Ok(if report.is_well() { Exit::SUCCESS } else { Exit::FAILURE })
 }
 
-fn take_damage_out(session: &mut Session, name: &str, logs: &[CheckedLog]) -> anyhow::Result<()> {
-    let log = logs.iter().find(|log| log.topic_partition.to_string() == name);
+fn take_damage_out(session: &mut Session, options: &Options, name: &str, report: &Report) -> anyhow::Result<()> {
+    let log = report.logs.iter().find(|log| log.topic_partition.to_string() == name);
     let log = log.ok_or_else(|| Failure::new(format!("these directories have no log of {name}")).advise("name it as TOPIC-PARTITION"))?;
     if log.dir.ends_with(CLUSTER_METADATA_DIR) {
         return Err(Failure::new("the metadata log cannot do without any record").advise("replace the node's metadata directory").into());
     }
+    // A segment that has lost its last batches shows as a gap.
+    uploads::spare(
+        options,
+        report,
+        log,
+        log.gap.as_ref().filter(|_| !log.was_compacted).map_or(log.end_offset, |(gap, _)| gap.first_offset),
+    )?;
     let lost = accept_loss(log).with_context(|| format!("cannot take the damage out of {}", log.dir.display()))?;
     for damage in &lost {
         session.warn(format_args!("{} {damage}; those bytes are now set aside", damage.path.display()));
@@ -236,7 +253,7 @@ fn look_at_node(session: &Session, directories: &[PathBuf], report: &mut Report)
     if let Some(metadata) = metadata {
         let of_logs = findings.len();
         let mut attempts = 0;
-        while let Err(error) = metadata::check(&metadata, &mut logs, &without_log, findings) {
+        while let Err(error) = metadata::check(&metadata, &mut logs, &without_log, findings, &mut report.tiered) {
             attempts += 1;
             // A running broker has just removed a file.
             if error.reason.kind() != ErrorKind::NotFound || attempts > 10 {

@@ -1,6 +1,7 @@
 //! What a check has found, and how it is printed.
 
 use std::io::Write;
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
@@ -19,6 +20,8 @@ pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
     pub(super) counts: Counts,
     pub(super) logs: Vec<CheckedLog>,
+    /// The directories of the logs that the metadata calls tiered.
+    pub(super) tiered: Vec<PathBuf>,
     /// None if the directories are those of one node.
     pub(super) comparison: Option<Comparison>,
 }

@@ -83,7 +83,7 @@ const FREE_ARGUMENTS: &str = "accept-loss before-offset cluster-id coordinator-e
     key-message key-schema-id listen listeners max-messages message-send-max-retries messages metrics nodes num-cluster-nodes \
     num-headers num-records partition-size-limit-per-response producer-epoch producer-id repeating-keys replica-assignment \
     replication-factor schema-registry-user shift-by start-offset tail threads to-offset value-message value-prefix value-schema-id \
-    warmup-records words";
+    uploads-end warmup-records words";
 
 /// Returns whether the argument takes several values with commas between them.
 pub(super) fn is_list(program: &str, arg: &Arg) -> bool {

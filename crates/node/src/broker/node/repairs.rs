@@ -251,9 +251,13 @@ fn how_to_go_on(log: &Log, last: &Damage) -> String {
         true => "Its coordinator cannot load it".to_owned(),
         false => format!("Consumers can go on at offset {}", last.offsets.end),
     };
+    if log.is_tiered() && log.highest_remote_offset().is_none() {
+        return "the repair waits for the list of remote segments".to_owned();
+    }
+    let uploads = log.highest_remote_offset().map(|highest| format!(" --uploads-end {name}:{}", highest + 1)).unwrap_or_default();
     format!(
         "those offsets are lost, unless a backup has the file. {meanwhile}. To take the damage out, stop this broker and run: \
-         ottla check --accept-loss {name} {}",
+         ottla check --accept-loss {name} {}{uploads}",
         dir.parent().unwrap_or(&dir).display()
     )
 }
