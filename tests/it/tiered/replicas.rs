@@ -338,3 +338,27 @@ fn check_drops_no_record_that_the_store_may_have() {
     let output = check("--accept-loss t-0 --uploads-end t-0:20");
     assert!(output.status.success(), "{output:?}");
 }
+
+#[test]
+fn the_store_stands_in_for_segments_that_the_only_replica_has_lost() {
+    let mut tiered = Tiered::start(1, &[]);
+    for topic in ["middle", "end", "active"] {
+        tiered.create(topic, "1", &[KEEPS_ALL]);
+        tiered.produce(topic, 0..35);
+        tiered.await_offset(topic, LATEST_TIERED, 29);
+    }
+    stop(&mut tiered, 1);
+    for (topic, offset) in [("middle", 10), ("end", 20), ("end", 30), ("active", 30)] {
+        for suffix in ["log", "index", "timeindex"] {
+            std::fs::remove_file(tiered.data(1).join(format!("{topic}-0/{offset:020}.{suffix}"))).expect("removed");
+        }
+    }
+    tiered.start_node(1);
+    tiered.await_offset("middle", EARLIEST_LOCAL, 20);
+    tiered.assert_has("middle", 0..35);
+    for (topic, local_start) in [("end", 30), ("active", 0)] {
+        tiered.produce(topic, 30..32);
+        tiered.assert_has(topic, 0..32);
+        assert_eq!(tiered.offset(topic, EARLIEST_LOCAL), local_start);
+    }
+}

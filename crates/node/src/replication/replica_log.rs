@@ -41,6 +41,10 @@ pub trait ReplicaLog {
     #[doc(hidden)]
     fn look_for_damage(&self, _offset: i64, _max_bytes: usize) {}
     #[doc(hidden)]
+    fn has_lost_end(&self) -> bool {
+        false
+    }
+    #[doc(hidden)]
     fn is_tiered(&self) -> bool {
         false
     }
@@ -73,6 +77,10 @@ impl ReplicaLog for Log {
 
     fn is_tiered(&self) -> bool {
         self.is_tiered()
+    }
+
+    fn has_lost_end(&self) -> bool {
+        self.has_lost_end()
     }
 
     fn local_log_start_offset(&self) -> i64 {

@@ -82,6 +82,8 @@ struct State {
     config: Option<TierConfig>,
     /// Where a loaded log starts if it turns out to be tiered.
     earlier_start: Option<i64>,
+    /// Where a loaded log ended if it had synced more.
+    short_end: Option<i64>,
     /// The highest remote offset, and the number of the log's truncations for which it holds.
     highest_remote: Option<(i64, u64)>,
     /// Likewise the last offset that was found in this node's store.
@@ -92,10 +94,10 @@ struct State {
 }
 
 impl Tier {
-    pub(super) fn loaded(earlier_start: Option<i64>) -> Tier {
+    pub(super) fn loaded(earlier_start: Option<i64>, short_end: Option<i64>) -> Tier {
         let tier = Tier::default();
-        if earlier_start.is_some() {
-            tier.lock().earlier_start = earlier_start;
+        if earlier_start.or(short_end).is_some() {
+            *tier.lock() = State { earlier_start, short_end, ..State::default() };
         }
         tier
     }
@@ -176,6 +178,12 @@ impl Log {
     #[doc(hidden)]
     pub fn is_frozen(&self) -> bool {
         self.tier.get().is_frozen
+    }
+
+    /// Returns whether the log was loaded without its last synced records, and still ends there.
+    #[doc(hidden)]
+    pub fn has_lost_end(&self) -> bool {
+        self.tier.get().short_end == Some(self.log_end_offset())
     }
 
     /// Returns the first offset that can be read from the disk.

@@ -77,7 +77,7 @@ enum Step {
 impl Step {
     fn effect_of_failure(self) -> &'static str {
         match self {
-            Step::Inherit => "the leader has an empty log, and serves nobody until it knows the remote records",
+            Step::Inherit => "the leader has an empty log or has lost its end, and serves nobody until it knows the remote records",
             Step::Mend => "old records cannot be read",
             Step::Release => "segments stay on the disk",
             Step::Expire => "retention is not applied",
@@ -110,6 +110,8 @@ struct Memory {
     unswept_since_ms: Option<u64>,
     /// The list's count of abandoned uploads before the last sweep.
     swept_uploads: u64,
+    /// The gaps between the local segments were compared with the store.
+    has_checked_gaps: bool,
     due_ms: Option<u64>,
     /// The last stable offset for which the next upload waits.
     awaited_offset: Option<i64>,

@@ -45,13 +45,13 @@ impl<L: ReplicaLog> State<L> {
         let end = log.log_end_offset();
         // A log that was just rebuilt lacks the markers of the transactions that are open in the store.
         let is_empty = || log.log_start_offset() == end || (log.local_log_start_offset() == end && log.last_stable_offset() < end);
-        let must_ask = !is_trusted && is_empty() && has_tiered();
+        let must_ask = !is_trusted && (is_empty() || log.has_lost_end()) && has_tiered();
         if must_ask { Standing::AwaitsStore } else { Standing::Unknown }
     }
 }
 
 impl Partition {
-    /// Returns whether this broker was elected with an empty log, and waits for [`Partition::lead_after`].
+    /// Returns whether this broker was elected with an empty or short log, and waits for [`Partition::lead_after`].
     pub(crate) fn awaits_store(&self) -> bool {
         self.state().standing == Standing::AwaitsStore
     }

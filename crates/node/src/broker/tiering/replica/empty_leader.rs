@@ -1,4 +1,5 @@
-//! Has a replica that was elected with an empty log continue after the records in the store.
+//! Has a replica that was elected with an empty log, or one that has lost its end, continue after the
+//! records in the store.
 //!
 //! Differs: in Kafka it gives their offsets out again, and then deletes all remote segments.
 
@@ -31,13 +32,17 @@ impl Round<'_> {
         drop(turn);
         let stored = if self.history.log_end_offset == 0 { self.unlisted_segments().await.map_err(advice)? } else { Vec::new() };
         let mut remote = None;
-        if let Some((start, segment)) = self.view(|view| view.inheritance(leader_epoch, &stored))? {
+        if let Some((start, segment)) = self.view(|view| view.inheritance(leader_epoch, &stored))?
+            && self.is_contained_up_to(&segment).await?
+        {
             let _turn = tiering.limits.searches.turn(SEARCHES).await;
             let end = tiering.tier.download_end(&segment).await.map_err(advice)?;
+            // A list that lacks old segments must not raise the start of a log that knows it.
+            let start = if self.history.log_start_offset < self.history.log_end_offset { self.history.log_start_offset } else { start };
             let start = end.epochs()?.first().map_or(start, |&(_, known)| start.max(known));
             tracing::warn!(
-                "{}: this replica was elected with an empty log, so it continues after the offsets {start} to {} in the store; any later \
-                 records are lost",
+                "{}: this replica was elected without its last records, so it continues after the offsets {start} to {} in the store; \
+                 any later records are lost",
                 partition.topic_partition(),
                 segment.end_offset
             );
@@ -59,6 +64,18 @@ impl Round<'_> {
         tiering.limits.on_disk(move || partition.lead_after(leader_epoch, remote).map_err(|code| text(code.message()))).await?;
         self.again_in(0);
         Ok(())
+    }
+
+    /// Returns whether the history that ends with `last` has all records of this log, and so can replace it.
+    async fn is_contained_up_to(&self, last: &SegmentMetadata) -> Result<bool, String> {
+        let (first, end) = (self.history.local_log_start_offset, self.history.log_end_offset);
+        if first == end {
+            return Ok(last.end_offset + 1 >= end);
+        }
+        let Some(spans) = self.view(|view| view.covering(first..end))?.filter(|_| last.end_offset >= end) else { return Ok(false) };
+        self.confirm(&spans).await.1.map_err(text)?;
+        let epochs = self.tiering.storage().leader_epochs(last).await.map_err(text)?;
+        Ok(epochs.iter().rfind(|(_, start)| *start < end).is_none_or(|(epoch, _)| self.log.epoch_of(end - 1) == Some(*epoch)))
     }
 
     /// Returns the whole segments that the list lacks. It may have been on the lost disk too, and a

@@ -3,6 +3,8 @@
 //!
 //! Differs: Kafka raises the log start over what its list lacks.
 
+use std::sync::Arc;
+
 use ottla_remote::records::SegmentState;
 use ottla_remote::{ListedSegment, RemoteError, SegmentMetadata};
 
@@ -13,7 +15,7 @@ use crate::broker::tiering::{AT_ONCE, text};
 impl Round<'_> {
     pub(super) async fn mend(&mut self) -> Result<(), String> {
         if self.view(|view| view.holes().is_empty())? {
-            return Ok(());
+            return self.shed_gaps().await;
         }
         let (tiering, name) = (self.tiering, self.replica.partition.topic_partition());
         let turn = tiering.limits.searches.turn(SEARCHES).await;
@@ -66,6 +68,32 @@ impl Round<'_> {
             }
         }
         (stored, unreadable)
+    }
+
+    /// A local segment that was lost with its indexes looks like former compaction, so readers skip it.
+    /// If the store has records there, the disk gives up all before them.
+    async fn shed_gaps(&mut self) -> Result<(), String> {
+        if self.memory.has_checked_gaps || self.highest_remote_offset < self.history.local_log_start_offset {
+            return Ok(());
+        }
+        let (tiering, log) = (self.tiering, Arc::clone(&self.log));
+        let mut gaps = tiering.limits.on_disk(move || log.unexplained_gaps().map_err(text)).await?;
+        while let Some(std::ops::Range { start, end }) = gaps.pop() {
+            let spans = self.trusted(|view| view.covering(self.history.local_log_start_offset..end))?.unwrap_or_default();
+            let Some(at) = spans.iter().position(|span| span.end_offset >= start) else { continue };
+            let stored = tiering.storage().read(&spans[at].segment, start, end, 1, true).await.map_err(text)?;
+            if stored.is_some_and(|batches| !batches.records.is_empty()) {
+                tiering.check_store(false).await?;
+                self.confirm(&spans).await.1.map_err(text)?;
+                let log = Arc::clone(&self.log);
+                tiering.limits.on_disk(move || log.shed_before(end).map_err(text)).await?;
+                let name = self.replica.partition.topic_partition();
+                tracing::error!("{name}: the disk lacks the offsets {start} to {}; from now on readers get them from the store", end - 1);
+                break;
+            }
+        }
+        self.memory.has_checked_gaps = true;
+        self.look()
     }
 
     pub(super) async fn list_store(&self) -> Result<Vec<ListedSegment>, String> {
