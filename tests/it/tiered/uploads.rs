@@ -60,6 +60,24 @@ fn kafka_17062_failed_uploads_cost_no_record_and_refused_deletions_no_upload() {
 }
 
 #[test]
+fn a_new_leader_makes_the_sweep_that_the_last_one_had_planned() {
+    let (store, (_dir, data)) = (Memory::named("unswept"), data_dir());
+    let dirs = ("log.dirs", data.to_str().expect("text"));
+    let (node, mut broker) = start("unswept", &[dirs]);
+    broker.create_topic_with("t", 1, &[("internal.segment.bytes", "11000"), ("local.retention.bytes", "1")]);
+    produce(&mut broker, 0..25);
+    wait_until("two segments have left the disk", || list_offset(&mut broker, "t", EARLIEST_LOCAL) == Some(20));
+    drop(node);
+    // The list has no trace of this upload, as after an unclean election in its topic.
+    let (listed, bytes) = store.objects().into_iter().find(|(key, _)| key.starts_with("t-")).expect("an object");
+    let unlisted = format!("{}/{:020}-NbEnuYotRXmaCYoPCJcQKQ.log", listed.rsplit_once('/').expect("a folder").0, 0);
+    store.insert(&unlisted, bytes);
+    let _node = start("unswept", &[dirs, ("remote.log.sweep.interval.ms", "20")]);
+    wait_until("it is swept", || !store.objects().contains_key(&unlisted));
+    assert!(store.objects().contains_key(&listed));
+}
+
+#[test]
 fn an_idle_partition_causes_no_request_not_even_at_a_start() {
     let (store, (_dir, data)) = (Memory::named("idle"), data_dir());
     let settings = [("log.dirs", data.to_str().expect("text"))];

@@ -110,6 +110,8 @@ struct Memory {
     unswept_since_ms: Option<u64>,
     /// The list's count of abandoned uploads before the last sweep.
     swept_uploads: u64,
+    /// The role in which the last sweep was made.
+    swept_as: Option<Role>,
     /// The gaps between the local segments were compared with the store.
     has_checked_gaps: bool,
     due_ms: Option<u64>,

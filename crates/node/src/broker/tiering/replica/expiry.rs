@@ -116,8 +116,9 @@ impl Round<'_> {
 
     /// Deletes objects that the list does not have, such as those that a deposed leader wrote late.
     pub(super) async fn sweep(&mut self) -> Result<(), String> {
-        let abandoned_uploads = self.view(|view| view.list.abandoned_uploads())?;
-        if abandoned_uploads != self.memory.swept_uploads {
+        let (abandoned_uploads, had_segments) = self.view(|view| (view.list.abandoned_uploads(), !view.list.topic().is_empty()))?;
+        // The last leader may not have got to its sweep, and a list that was cut does not show what it lost.
+        if abandoned_uploads != self.memory.swept_uploads || (had_segments && self.memory.swept_as != Some(self.role)) {
             self.plan_sweep();
         }
         let (tiering, Some(since_ms)) = (self.tiering, self.memory.unswept_since_ms) else { return Ok(()) };
@@ -153,6 +154,7 @@ impl Round<'_> {
         // The last of those uploads may have been given up a moment ago, so one more sweep follows.
         some_wait |= std::mem::replace(&mut self.memory.swept_uploads, abandoned_uploads) != abandoned_uploads;
         self.memory.unswept_since_ms = some_wait.then(|| self.now_ms());
+        self.memory.swept_as = Some(self.role);
         self.again_in(0);
         Ok(())
     }
