@@ -170,6 +170,10 @@ impl Tiering {
     /// Fails if all brokers have new addresses, until the operator confirms the move. A clone wins the
     /// marker from an idle original, and must not delete what that one needs.
     pub(super) async fn check_is_no_clone(&self) -> Result<(), String> {
+        // Port 0 gives a new address at each start.
+        if self.config.static_config().advertised_listeners.iter().any(|it| it.port == 0) {
+            return Ok(());
+        }
         let mut state = self.ownership.state.lock().await;
         let running: Vec<String> = self.replicas.image().cluster.brokers.values().filter(|it| !it.fenced).map(|it| address(it)).collect();
         let has_moved = |notes: &Notes| !notes.addresses.is_empty() && !running.iter().any(|it| notes.addresses.contains(it));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_remote::SegmentMetadata;
+use ottla_remote::backup::plan::is_restored;
 use ottla_remote::records::SegmentState;
 use tokio::time::timeout;
 
@@ -81,23 +82,25 @@ impl Round<'_> {
     /// Returns the whole segments that the list lacks. It may have been on the lost disk too, and a
     /// restored cluster begins without one.
     async fn unlisted_segments(&self) -> Result<Vec<SegmentMetadata>, String> {
+        let (tiering, mut has_segments) = (self.tiering, false);
+        tiering.tier.lists.each(&mut |_, _| has_segments = true);
+        // A broker that has stopped cleanly still has its disks.
+        if has_segments && tiering.replicas.log_dirs().previous_broker_epoch() >= 0 && !is_restored(&tiering.replicas.image()) {
+            return Ok(Vec::new());
+        }
         let listed = timeout(LIST_PATIENCE, self.list_store()).await.unwrap_or_else(|_| Err("the store does not answer".to_owned()));
         let mut listed = match listed {
             Ok(listed) => listed,
-            // An outage must not stop the partitions that never had a record, so a list with any segment counts.
-            Err(error) => {
-                let mut has_segments = false;
-                self.tiering.tier.lists.each(&mut |_, _| has_segments = true);
-                return if has_segments { Ok(Vec::new()) } else { Err(error) };
-            }
+            // An outage must not stop the partitions that never had a record.
+            Err(_) if has_segments => return Ok(Vec::new()),
+            Err(error) => return Err(error),
         };
-        self.view(|view| {
-            listed.retain(|it| it.is_whole && matches!(view.list.state(it.id), None | Some(SegmentState::CopyStarted)));
-            // Unfinished uploads alone are no sign of a loss.
-            if listed.iter().all(|it| view.list.state(it.id).is_some()) {
-                listed.clear();
-            }
-        })?;
+        self.view(|view| listed.retain(|it| it.is_whole && matches!(view.list.state(it.id), None | Some(SegmentState::CopyStarted))))?;
+        // Unfinished uploads alone do not show a loss.
+        if self.view(|view| listed.iter().all(|it| view.list.state(it.id).is_some()))? {
+            return Ok(Vec::new());
+        }
+        let _turn = tiering.limits.searches.turn(SEARCHES).await;
         let (stored, unreadable) = self.read_manifests(&listed).await;
         unreadable.map_or(Ok(stored), |error| Err(text(error)))
     }
