@@ -281,7 +281,6 @@ impl Replicas {
         }
     }
 
-    /// Creates all partitions of this broker, with the logs that are on its disks.
     /// Returns whether the defaults of logs have changed since the last call. They change without a
     /// record when the file behind a config's reference appears.
     fn renew_log_defaults(&self, image: &MetadataImage) -> bool {
@@ -290,6 +289,7 @@ impl Replicas {
         std::mem::replace(&mut *known, Arc::clone(&new)) != new
     }
 
+    /// Creates all partitions of this broker, with the logs that are on its disks.
     fn apply_first(&self, image: &MetadataImage) {
         self.renew_log_defaults(image);
         self.log_dirs.settle(&|found| {
