@@ -446,7 +446,7 @@ impl Publisher for DynamicConfig {
 }
 
 /// Returns whether only a restart changes this broker config.
-fn is_static(name: &str) -> bool {
+pub(super) fn is_static(name: &str) -> bool {
     OF_AUTHORIZER.contains(&name)
         || super::metrics::is_known(name)
         || super::schema_validation::is_known(name)

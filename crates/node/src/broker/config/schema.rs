@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ottla_wire::internal::Collect;
 
 use super::DynamicConfig;
+use super::dynamic::is_static;
 use crate::common::topic_name;
 use crate::controller::config_source::{DEFAULT, DYNAMIC_BROKER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, STATIC_BROKER};
 use crate::metadata::config::{self, ConfigDef, ConfigError, ConfigType, DefaultValue, Definition, rules, synonyms};
@@ -46,7 +47,10 @@ impl NodeConfigSchema {
         let layers =
             [(broker, DYNAMIC_BROKER), (cluster, DYNAMIC_DEFAULT_BROKER), (self.config.static_config().originals(), STATIC_BROKER)];
         for (layer, source) in layers {
-            if let Some((value, unit_ms)) = synonyms.iter().find_map(|(name, unit_ms)| Some((layer.get(*name)?, *unit_ms))) {
+            // Differs: Kafka's controller also counts a stored `log.retention.hours`, which brokers ignore.
+            let mut applied =
+                synonyms.iter().filter(|(name, _)| layer.contains_key(*name) && (source == STATIC_BROKER || !is_static(name)));
+            if let Some((value, unit_ms)) = applied.find_map(|(name, unit_ms)| Some((layer.get(*name)?, *unit_ms))) {
                 return (Some(in_milliseconds(value, unit_ms)), source);
             }
         }
@@ -208,7 +212,9 @@ mod tests {
         assert_eq!(value(&none, &none, &none), (Some("300000".to_owned()), STATIC_BROKER));
         let cluster = properties(&[("log.retention.ms", "3")]);
         assert_eq!(value(&none, &none, &cluster), (Some("3".to_owned()), DYNAMIC_DEFAULT_BROKER));
-        let broker = properties(&[("log.retention.hours", "1")]);
+        let ignored = properties(&[("log.retention.hours", "-1"), ("log.retention.minutes", "-1")]);
+        assert_eq!(value(&none, &ignored, &ignored), (Some("300000".to_owned()), STATIC_BROKER));
+        let broker = properties(&[("log.retention.ms", "3600000")]);
         assert_eq!(value(&none, &broker, &cluster), (Some("3600000".to_owned()), DYNAMIC_BROKER));
         let topic = properties(&[("retention.ms", "1")]);
         assert_eq!(value(&topic, &broker, &cluster), (Some("1".to_owned()), DYNAMIC_TOPIC));
