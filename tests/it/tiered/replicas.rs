@@ -263,7 +263,7 @@ fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
 }
 
 #[test]
-fn an_eligible_replica_leaves_its_gap_to_the_store_and_keeps_the_rest() {
+fn a_follower_leaves_its_gap_to_the_store_and_keeps_the_rest() {
     let mut tiered = Tiered::start(2, &[]);
     tiered.create("t", "1:2", &[KEEPS_ALL, "min.insync.replicas=2"]);
     tiered.produce("t", 0..45);
@@ -272,7 +272,6 @@ fn an_eligible_replica_leaves_its_gap_to_the_store_and_keeps_the_rest() {
     tiered.alter("t", "local.retention.bytes=25000");
     tiered.await_offset("t", EARLIEST_LOCAL, 20);
     tiered.alter("t", "local.retention.bytes=-2,remote.log.copy.disable=true");
-    assert!(tiered.tool("kafka-topics --describe --topic t").contains("\tElr: 2"));
     for suffix in ["log", "index", "timeindex"] {
         std::fs::remove_file(tiered.data(2).join(format!("t-0/{:020}.{suffix}", 10))).expect("removed");
     }

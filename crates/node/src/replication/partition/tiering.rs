@@ -51,7 +51,8 @@ impl<L: ReplicaLog> State<L> {
 }
 
 impl Partition {
-    /// Returns whether this broker was elected with an empty or short log, and waits for [`Partition::lead_after`].
+    /// Returns whether this broker was elected with an empty or short log, and waits for
+    /// [`Partition::lead_after`].
     pub(crate) fn awaits_store(&self) -> bool {
         self.state().standing == Standing::AwaitsStore
     }
@@ -150,7 +151,7 @@ impl Partition {
         Some(log_end_offset.saturating_add_unsigned(bytes / offset_bytes))
     }
 
-    /// Empties the log of this follower, which continues after a remote segment. One that can be elected
+    /// Empties the log of this follower, which continues after a remote segment. One that is ahead of it
     /// keeps its later records, and leaves only those up to its gap to the store.
     pub(in crate::replication) fn continue_after(
         &self,
@@ -166,14 +167,16 @@ impl Partition {
                 return refusal("this broker and the leader do not agree yet that the topic is tiered");
             }
             // Only a replica that has asked about a gap can be ahead of the uploads.
-            if can_lead && end.next_offset < log.log_end_offset() {
+            if end.next_offset < log.log_end_offset() {
                 let gap_end = self.gaps().first_end().filter(|gap_end| *gap_end <= end.next_offset.min(log.high_watermark()));
-                let Some(gap_end) = gap_end else {
+                if let Some(gap_end) = gap_end {
+                    log.shed_before(gap_end)?;
+                    self.gaps().forget_below(gap_end);
+                    return Ok(());
+                }
+                if can_lead {
                     return refusal("this replica may have a hole, and keeps its later records while it can be elected");
-                };
-                log.shed_before(gap_end)?;
-                self.gaps().forget_below(gap_end);
-                return Ok(());
+                }
             }
             log.continue_after(start, end)?;
             *self.gaps() = Gaps::default();
