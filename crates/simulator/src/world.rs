@@ -410,7 +410,7 @@ impl<'a> World<'a> {
         }
         if let Some(life) = index.and_then(|index| self.machines[index].life.as_mut()) {
             life.is_ready |= line.starts_with("ottla ready");
-            life.is_ending |= !life.bad_disks.is_empty() && line.ends_with("serve: shutting down");
+            life.is_ending |= !life.bad_disks.is_empty() && line.contains("serve: ") && line.ends_with(" shutting down");
             life.last_error = line;
         } else if let Some((_, output)) = self.tools.get_mut(&process) {
             *output += &(line + "\n");
