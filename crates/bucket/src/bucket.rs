@@ -102,7 +102,7 @@ impl Bucket {
         let Some(error) = self.put_if(key, data.clone(), condition).await.err().filter(|it| it.kind != ErrorKind::Conflict) else {
             return Ok(());
         };
-        let is_refused = error.answer().is_some_and(|answer| matches!(answer.status, 400 | 501));
+        let is_refused = error.answer().is_some_and(|answer| answer.status == 501);
         let lacks_conditions = is_refused && matches!(self.honours_conditions().await, Ok(false));
         if lacks_conditions { self.put(key, data).await } else { Err(error) }
     }

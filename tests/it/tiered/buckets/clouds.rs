@@ -61,6 +61,13 @@ async fn a_server_that_refuses_conditions_gets_the_object_without_one() {
 }
 
 #[tokio::test]
+async fn an_expired_login_starts_no_probe() {
+    let mock = Mock::start(|_| refusal(400, "ExpiredToken"));
+    mock.bucket(S3).try_put("owner", "1".into(), Condition::Absent).await.unwrap_err();
+    assert_eq!(mock.count(&["ottla-probe"]), 0);
+}
+
+#[tokio::test]
 async fn an_error_names_the_object_and_the_next_step_but_no_secret() {
     for settings in [S3, GCS, AZURE] {
         let echo = |request: &str| format!("<Error><Code>AccessDenied</Code><Message>No.\n{request}</Message></Error>");
