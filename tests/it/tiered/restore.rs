@@ -51,9 +51,10 @@ fn await_backup(tiered: &Tiered, options: &str, holds: impl Fn(&Value) -> bool) 
     wait_for("a backup", || serde_json::from_slice(&try_restore(tiered, &format!("--dry-run {options}")).stdout).ok().filter(&holds))
 }
 
-/// Returns the offsets that a report states for partition 0.
+/// Returns the offsets that a report states for partition 0, unless the bucket has only its end so far.
 fn stated(report: &Value, topic: &str) -> Range<i64> {
     let found = report["partitions"].as_array().expect("a list").iter().find(|it| it["topic"] == topic && it["partition"] == 0);
+    let found = found.filter(|it| it["source"] != "none");
     found.map_or(0..0, |it| it["startOffset"].as_i64().expect("a start")..it["endOffset"].as_i64().expect("an end"))
 }
 
@@ -380,6 +381,7 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     ] {
         assert_refused(&try_restore(&tiered, &options), reason);
     }
+    restore(&tiered, &format!("--dry-run --data {elsewhere}"));
     assert!(content(tiered.dir.path()) == before);
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
     assert_refused(&try_restore(&tiered, &format!("--yes {node}")), "--cluster-id");

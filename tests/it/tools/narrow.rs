@@ -135,7 +135,7 @@ async fn the_long_overview_has_every_command_once() {
         "mirror-maker",
     ]);
     expected.extend(["sql", "ksql", "ksql-server-start", "ksql-server-stop", "ksql-test-runner", "run-ksql-test"]);
-    expected.extend(["produce", "consume", "lag", "browse", "ui"]);
+    expected.extend(["produce", "consume", "lag", "browse", "ui", "restore"]);
     expected.sort_unstable();
     let mut commands = commands_in(&overview);
     commands.sort_unstable();
