@@ -14,6 +14,7 @@ use ottla::client::{Admin, ClientError, Producer, ProducerRecord};
 use ottla::common::random::Random;
 use ottla::common::topic_partition::TopicPartition;
 use ottla::common::uuid::Uuid;
+use ottla::protocol::messages::MetadataRequest;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -54,7 +55,8 @@ fn await_backup(tiered: &Tiered, options: &str, holds: impl Fn(&Value) -> bool) 
 /// Returns the offsets that a report states for partition 0, unless the bucket has only its end so far.
 fn stated(report: &Value, topic: &str) -> Range<i64> {
     let found = report["partitions"].as_array().expect("a list").iter().find(|it| it["topic"] == topic && it["partition"] == 0);
-    let found = found.filter(|it| it["source"] != "none");
+    let is_only_local = report["notInBucket"]["topics"].as_array().expect("a list").contains(&json!(topic));
+    let found = found.filter(|it| is_only_local || it["source"] != "none");
     found.map_or(0..0, |it| it["startOffset"].as_i64().expect("a start")..it["endOffset"].as_i64().expect("an end"))
 }
 
@@ -519,6 +521,10 @@ fn deleted_topics_come_back_into_the_running_cluster() {
     let configs = tiered.tool("kafka-configs --describe --topic t");
     for (topic, offsets) in [("t", 12..30), ("state", 0..6)] {
         tiered.tool(&format!("kafka-topics --delete --topic {topic}"));
+        for id in [1, 2] {
+            let known = || tiered.node(id).connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
+            wait_until("the broker has heard of the deletion", || known().iter().all(|it| it.name.as_deref() != Some(topic)));
+        }
         assert_eq!(stated(&await_backup(&tiered, &of_topic(topic), |_| true), topic), offsets);
         assert!(tiered.partition(topic).is_none(), "a dry run changes nothing");
         assert_eq!(stated(&restore(&tiered, &of_topic(topic)), topic), offsets);
@@ -620,7 +626,8 @@ fn a_partition_that_has_lost_its_only_replica_does_not_overwrite_its_backup() {
 
     let data = tiered.data(9).display().to_string();
     restore(&tiered, &format!("--data {data} --read-only"));
-    std::fs::remove_dir_all(tiered.store().join(format!("ottla/backup/logs/{id}/0"))).expect("removed");
+    // The folder goes in one step, because the node writes to it as soon as the old index is gone.
+    std::fs::rename(tiered.store().join(format!("ottla/backup/logs/{id}/0")), tiered.dir.path().join("given-up")).expect("moved");
     let copy = serve(&tiered, &["--data", &data]);
     assert_eq!(Clients::of(copy.address.to_string()).read("state", None), written);
     await_backup(&tiered, "", |it| stated(it, "state") == (0..2));
