@@ -108,7 +108,7 @@ fn an_unclean_leader_learns_the_log_start_from_the_deletions() {
 
 #[test]
 fn a_paused_leader_deletes_nothing_that_its_successor_needs() {
-    let mut tiered = Tiered::start(2, &["broker.session.timeout.ms=3000", "remote.log.delete.delay.ms=2500"]);
+    let mut tiered = Tiered::start(2, &["broker.session.timeout.ms=9000", "remote.log.delete.delay.ms=2500"]);
     tiered.create("t", "1:2", &["local.retention.bytes=-2"]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);

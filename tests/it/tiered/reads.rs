@@ -9,9 +9,9 @@ use ottla::common::random::Random;
 use ottla::protocol::batch::{BatchBuilder, Batches};
 use ottla::protocol::compression::Compression;
 use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::FetchRequest;
 use ottla::protocol::messages::fetch_request::FetchPartition;
 use ottla::protocol::messages::fetch_response::PartitionData;
+use ottla::protocol::messages::{FetchRequest, ListTransactionsRequest};
 use ottla::protocol::records::Records;
 use ottla_bucket::{ErrorKind, Fault, Operation};
 
@@ -117,6 +117,15 @@ fn the_marker_decides_where_the_manifest_is_the_plug_ins() {
     }
 }
 
+/// EndTxn is answered before its transaction is complete. A coordinator that stops in between writes the
+/// markers again at its next start.
+fn await_complete_transactions(tiered: &Tiered, count: usize) {
+    wait_until("the transactions are complete", || {
+        let listed = tiered.node(1).connect().call(&ListTransactionsRequest::default(), 1).transaction_states;
+        listed.iter().filter(|it| it.transaction_state.starts_with("Complete")).count() == count
+    });
+}
+
 fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tiered)) {
     let mut tiered = Tiered::start(1, &[]);
     tiered.create("t", "1", &[]);
@@ -127,6 +136,7 @@ fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tier
         producer.finish(commits);
     }
     tiered.await_offset("t", EARLIEST_LOCAL, 21);
+    await_complete_transactions(&tiered, 1);
     assert_eq!(tiered.take(1).terminate(), Some(0));
     change_store(&tiered);
     for lost in super::fixture::files(&tiered.data(1).join("t-0")) {
@@ -155,6 +165,7 @@ fn an_empty_leader_ends_the_open_transactions_as_they_had_ended() {
     producers[0].finish(true);
     producers[1].finish(false);
     tiered.await_offset("t", EARLIEST_LOCAL, 10);
+    await_complete_transactions(&tiered, 2);
     assert_eq!(tiered.take(1).terminate(), Some(0));
     std::fs::remove_dir_all(tiered.data(1).join("t-0")).expect("removed");
     tiered.start_node(1);
