@@ -245,6 +245,16 @@ impl<'a> View<'a> {
         self.covering(self.shared(&entry).filter(|offsets| offsets.end > entry.end_offset)?)
     }
 
+    /// Returns the events that list a stored segment of another history again, so that it expires like
+    /// the rest of that history. Its epochs have ended, so this log can never grow into it.
+    pub fn relisting(self, leader_epoch: i32, segment: &SegmentMetadata) -> Vec<Event> {
+        let is_foreign = |entry: Entry| entry.last_epoch < leader_epoch && !self.is_passed(&entry) && self.shared(&entry).is_none();
+        if !Entry::new(segment, CopyFinished).is_some_and(is_foreign) {
+            return Vec::new();
+        }
+        vec![Event::new(segment, CopyStarted), Event::new(segment, CopyFinished)]
+    }
+
     /// Returns what the leader of an epoch may delete, oldest first.
     pub fn garbage(self, leader_epoch: i32, is_tiered: bool) -> Vec<Garbage> {
         let holes = self.holes();

@@ -114,6 +114,12 @@ impl Round<'_> {
         Ok(self.confirm(&others).await.1.is_ok())
     }
 
+    async fn relist_if_foreign(&self, segment: &SegmentMetadata) -> Result<(), String> {
+        let Some(leader_epoch) = self.role.leader_epoch.filter(|_| self.history.is_complete()) else { return Ok(()) };
+        let events = self.trusted(|view| view.relisting(leader_epoch, segment))?;
+        self.tiering.write(events).await
+    }
+
     /// Deletes objects that the list does not have, such as those that a deposed leader wrote late.
     pub(super) async fn sweep(&mut self) -> Result<(), String> {
         let (abandoned_uploads, had_segments) = self.view(|view| (view.list.abandoned_uploads(), !view.list.topic().is_empty()))?;
@@ -142,7 +148,10 @@ impl Round<'_> {
             }
             let described = if listed.is_whole && self.role.is_tiered { Some(tiering.storage().describe(&listed).await) } else { None };
             let is_leftover = match described {
-                Some(Ok(segment)) => self.is_replaced(&segment).await?,
+                Some(Ok(segment)) => {
+                    self.relist_if_foreign(&segment).await?;
+                    self.is_replaced(&segment).await?
+                }
                 Some(Err(ottla_remote::RemoteError::Unavailable(cause))) => return Err(cause),
                 Some(Err(_)) => listed.start_offset < self.history.log_start_offset,
                 None => true,
