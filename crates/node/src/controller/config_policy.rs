@@ -94,7 +94,12 @@ impl Controller {
         let none = &Configs::new();
         let before = self.configs_of(resource);
         let cluster = self.accepted_configs(accepted, &ConfigResource::broker_default());
-        let mut brokers = self.distinct_broker_configs(accepted).into_iter();
+        // The configs of an unregistered broker stay, and apply again when it comes back.
+        let resources = self.image.configs.iter().map(|(resource, _)| resource).chain(accepted.keys());
+        let of_brokers = resources.filter(|it| it.type_ == ConfigResourceType::Broker && !it.name.is_empty());
+        let mut brokers = self.distinct_broker_configs(accepted);
+        brokers.extend(of_brokers.map(|it| self.accepted_configs(accepted, it)));
+        let mut brokers = brokers.into_iter();
         match resource.type_ {
             ConfigResourceType::Topic => brokers
                 .flat_map(|broker| self.risks([before, broker, cluster], [after, broker, cluster]))
