@@ -99,6 +99,8 @@ impl Controller {
         let of_brokers = resources.filter(|it| it.type_ == ConfigResourceType::Broker && !it.name.is_empty());
         let mut brokers = self.distinct_broker_configs(accepted);
         brokers.extend(of_brokers.map(|it| self.accepted_configs(accepted, it)));
+        // A new broker has no configs of its own.
+        brokers.insert(none);
         let mut brokers = brokers.into_iter();
         match resource.type_ {
             ConfigResourceType::Topic => brokers

@@ -133,3 +133,17 @@ fn a_separate_controller_does_not_guess_the_compaction_lag_of_the_brokers() {
     restart_with(&mut cluster, &[protected, (LAG, "1000")]);
     assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), LAG, "5000"), ErrorCode::None);
 }
+
+#[test]
+fn a_protected_topic_keeps_its_retention_on_brokers_that_join_later() {
+    for is_new in [false, true] {
+        let mut cluster = Cluster::new(&[1, 2]);
+        cluster.create_one(topic("a", 1, 1));
+        restart_with(&mut cluster, &[("topic.policy.protected.pattern", "a"), ("retention.ms", if is_new { "5" } else { "-1" })]);
+        assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", "-1"), ErrorCode::None);
+        assert_eq!(replace(&mut cluster, ConfigResource::broker(1), "retention.ms", "-1"), ErrorCode::None);
+        assert_eq!(replace(&mut cluster, ConfigResource::broker(2), "retention.ms", if is_new { "-1" } else { "5" }), ErrorCode::None);
+        Arc::make_mut(&mut cluster.controller.image).cluster.brokers.remove(&2);
+        assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "segment.ms", "5"), REFUSED);
+    }
+}
