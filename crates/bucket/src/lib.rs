@@ -2,7 +2,7 @@
 //!
 //! | Job | Modules |
 //! |---|---|
-//! | What callers use | [`Bucket`] checks keys and sizes, and an [`Upload`] writes a large object |
+//! | What callers use | [`Bucket`] checks keys and sizes, and an [`Upload`] writes a large object. A [`Buffer`] holds a piece of one |
 //! | Which store it is | `open` reads a URL or the `settings` of Aiven's plug-in |
 //! | The stores | `cloud`, `directory`, and [`Memory`] for tests. Each implements the trait of `store` |
 //!
@@ -14,6 +14,7 @@
 //! This crate has no API: any release may change it.
 
 mod bucket;
+mod buffers;
 mod cloud;
 mod directory;
 mod error;
@@ -26,6 +27,7 @@ mod upload;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use crate::bucket::Bucket;
+pub use crate::buffers::Buffer;
 pub use crate::cloud::aws_login::AwsLogin;
 pub use crate::cloud::s3::S3Options;
 pub use crate::cloud::transport::Connection;

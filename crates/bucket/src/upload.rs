@@ -1,4 +1,4 @@
-//! Writes an object piece by piece, in the memory of one part.
+//! Writes an object piece by piece, in the memory of a few parts.
 
 use bytes::Bytes;
 
@@ -18,6 +18,7 @@ impl Upload {
         Upload { url, writer, size: 0 }
     }
 
+    /// A failure to send these bytes may show only in a later call.
     pub async fn write(&mut self, data: Bytes) -> Result<(), Error> {
         self.size += data.len() as u64;
         self.step(Some(data)).await

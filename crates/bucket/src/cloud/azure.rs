@@ -11,8 +11,9 @@ use object_store::client::HttpRequest;
 use ottla_security::internal::http_client::Way;
 use ottla_security::internal::{Lease, Renewing, variable};
 
+use super::hashes::add_md5;
 use super::tokens::{METADATA_SERVICE, access_token, ask_locally, form, post_form, read_file};
-use super::transport::{Connection, Dialect, Transport, add_md5, header_value, no_retries};
+use super::transport::{Connection, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, PART_BYTES};
 use crate::error::{Result, denied, invalid};
 use crate::settings::{ASK_FOR_ROLE, Settings};

@@ -13,8 +13,9 @@ use ottla_security::internal::http_client::Way;
 use ottla_security::internal::{Lease, Renewing, sign_jwt, variable};
 use serde_json::Value;
 
+use super::hashes::add_md5;
 use super::tokens::{self, METADATA_SERVICE, access_token, ask_locally, lease, post_form, read_file};
-use super::transport::{Connection, Dialect, Transport, add_md5, header_value, no_retries};
+use super::transport::{Connection, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES};
 use crate::error::{Result, denied, excerpt, invalid};
 use crate::settings::{ASK_FOR_ROLE, Settings};

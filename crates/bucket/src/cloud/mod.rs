@@ -7,14 +7,18 @@
 pub(crate) mod aws_login;
 pub(crate) mod azure;
 pub(crate) mod gcs;
+mod hashes;
+mod part_crcs;
 mod parts;
 pub(crate) mod s3;
+mod threads;
 mod tokens;
 pub(crate) mod transport;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -27,7 +31,7 @@ use self::transport::{Expected, Transport};
 use crate::error::{Error, Result, conflict, excerpt, invalid, not_found, unavailable};
 use crate::store::{Condition, Object, Store, Tag, Version, Writer};
 
-/// An upload holds one part in memory. Aiven's plug-in takes 25 MiB.
+/// An upload holds its parts in memory. Aiven's plug-in takes 25 MiB.
 const PART_BYTES: u64 = 8 << 20;
 /// S3 and GCS refuse smaller parts.
 const MIN_PART_BYTES: u64 = 5 << 20;
@@ -42,14 +46,14 @@ pub(crate) struct Cloud {
     api: Box<dyn Api>,
     transport: Transport,
     part_bytes: usize,
-    /// The next upload takes this memory. The allocator would keep some thirty parts that were freed.
-    spare_part: Mutex<Vec<u8>>,
+    /// The memory of the parts of all uploads.
+    held_bytes: Arc<AtomicUsize>,
 }
 
 impl Cloud {
     fn new(url: String, api: object_store::Result<impl Api>, transport: Transport, part_bytes: u64) -> Result<Cloud> {
         let api = Box::new(api.map_err(|error| invalid(excerpt(&error.to_string())))?);
-        Ok(Cloud { url, api, transport, part_bytes: part_bytes as usize, spare_part: Mutex::default() })
+        Ok(Cloud { url, api, transport, part_bytes: part_bytes as usize, held_bytes: Arc::default() })
     }
 
     async fn read(&self, key: &str, mut options: GetOptions, max_bytes: u64) -> Result<(Bytes, ObjectMeta)> {

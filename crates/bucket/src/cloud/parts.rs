@@ -1,53 +1,95 @@
 //! Uploads an object with one request if it is small, and otherwise part by part.
+//!
+//! Each upload holds one part. It gets more, and so sends several at a time, while the parts of all
+//! uploads to the store fit [`SHARED_BYTES`].
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::multipart::PartId;
+use tokio::task::{JoinError, JoinHandle, JoinSet};
 
 use super::{Cloud, failure, path};
-use crate::error::Result;
-use crate::lock;
+use crate::buffers::Buffer;
+use crate::error::{Result, unavailable};
 use crate::store::{Store, Writer};
+
+/// With one part at a time, a partition could not upload as fast as one producer writes.
+const SHARED_BYTES: usize = 32 << 20;
 
 pub(super) struct Parts {
     cloud: Arc<Cloud>,
     key: String,
-    part: Vec<u8>,
+    filling: Option<(Buffer, Share)>,
     /// The id of the upload, while the server has one that is unfinished.
     id: Option<String>,
-    sent: Vec<PartId>,
+    sending: JoinSet<Result<(usize, PartId)>>,
+    sent: BTreeMap<usize, PartId>,
+}
+
+/// What a part takes of [`SHARED_BYTES`].
+struct Share {
+    held_bytes: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.held_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 impl Parts {
     pub(super) fn new(cloud: Arc<Cloud>, key: String) -> Parts {
-        let part = std::mem::take(&mut *lock(&cloud.spare_part));
-        Parts { cloud, key, part, id: None, sent: Vec::new() }
+        Parts { cloud, key, filling: None, id: None, sending: JoinSet::new(), sent: BTreeMap::new() }
     }
 
-    async fn send_part(&mut self) -> Result<()> {
-        let (api, path) = (&self.cloud.api, path(&self.key)?);
+    /// It waits only for this upload's own parts, so one that hangs holds up no other.
+    async fn new_part(&mut self) -> Result<(Buffer, Share)> {
+        while let Some(ended) = self.sending.try_join_next() {
+            self.note(ended)?;
+        }
+        let (held_bytes, bytes) = (Arc::clone(&self.cloud.held_bytes), self.cloud.part_bytes);
+        while held_bytes.load(Ordering::Relaxed) + bytes > SHARED_BYTES
+            && let Some(ended) = self.sending.join_next().await
+        {
+            self.note(ended)?;
+        }
+        held_bytes.fetch_add(bytes, Ordering::Relaxed);
+        // Pages that stay unused take no memory, and a vector that grows would be copied.
+        Ok((Buffer::with_capacity(bytes), Share { held_bytes, bytes }))
+    }
+
+    async fn begin_sending(&mut self, (part, share): (Buffer, Share)) -> Result<()> {
+        let (cloud, path) = (Arc::clone(&self.cloud), path(&self.key)?);
         let id = match self.id.take() {
             Some(id) => id,
-            None => api.create_multipart(&path).await.map_err(failure)?,
+            None => cloud.api.create_multipart(&path).await.map_err(failure)?,
         };
-        let (id, part) = (self.id.insert(id), Bytes::from(std::mem::take(&mut self.part)));
-        let sent = api.put_part(&path, id, self.sent.len(), part.clone().into()).await.map_err(failure)?;
-        self.sent.push(sent);
-        self.reuse(part);
+        let (id, number) = (self.id.insert(id).clone(), self.sent.len() + self.sending.len());
+        self.sending.spawn(async move {
+            let sent = cloud.api.put_part(&path, &id, number, part.freeze().into()).await;
+            drop(share);
+            Ok((number, sent.map_err(failure)?))
+        });
         Ok(())
     }
 
-    fn reuse(&mut self, part: Bytes) {
-        self.part = part.try_into_mut().map(Vec::from).unwrap_or_default();
-        self.part.clear();
+    fn note(&mut self, ended: Result<Result<(usize, PartId)>, JoinError>) -> Result<()> {
+        let (number, id) = ended.map_err(|error| unavailable(error.to_string()))??;
+        self.sent.insert(number, id);
+        Ok(())
     }
 
     /// The request runs in a task of its own, so that it outlives a caller who gives up.
-    fn begin_abort(&mut self) -> Option<tokio::task::JoinHandle<()>> {
+    fn begin_abort(&mut self) -> Option<JoinHandle<()>> {
         let (id, cloud, path) = (self.id.take()?, Arc::clone(&self.cloud), path(&self.key).ok()?);
+        let mut sending = std::mem::take(&mut self.sending);
         Some(tokio::runtime::Handle::try_current().ok()?.spawn(async move {
+            sending.shutdown().await;
             if let Err(error) = cloud.api.abort_multipart(&path, &id).await.map_err(failure)
                 && error.answer().is_none_or(|answer| answer.code != "NoSuchUpload")
             {
@@ -60,29 +102,37 @@ impl Parts {
 #[async_trait]
 impl Writer for Parts {
     async fn write(&mut self, mut data: Bytes) -> Result<()> {
+        let part_bytes = self.cloud.part_bytes;
         while !data.is_empty() {
-            if self.part.len() == self.cloud.part_bytes {
-                self.send_part().await?;
+            if let Some(full) = self.filling.take_if(|(part, _)| part.len() == part_bytes) {
+                self.begin_sending(full).await?;
             }
-            // Pages that stay unused take no memory, and a vector that grows would be copied.
-            let room = self.cloud.part_bytes - self.part.len();
-            self.part.reserve_exact(room);
-            self.part.extend_from_slice(&data.split_to(room.min(data.len())));
+            let (mut part, share) = match self.filling.take() {
+                Some(filling) => filling,
+                None => self.new_part().await?,
+            };
+            let room = part_bytes - part.len();
+            part.extend_from_slice(&data.split_to(room.min(data.len())));
+            self.filling = Some((part, share));
         }
         Ok(())
     }
 
     async fn finish(&mut self) -> Result<()> {
-        if let Some(id) = self.id.clone() {
-            self.send_part().await?;
-            self.cloud.api.complete_multipart(&path(&self.key)?, &id, std::mem::take(&mut self.sent)).await.map_err(failure)?;
-            self.id = None;
-        } else {
-            let whole = Bytes::from(std::mem::take(&mut self.part));
-            self.cloud.put(&self.key, whole.clone(), None).await?;
-            self.reuse(whole);
+        let last = self.filling.take();
+        let Some(id) = self.id.clone() else {
+            let (whole, _share) = last.unzip();
+            return self.cloud.put(&self.key, whole.unwrap_or_default().freeze(), None).await.map(drop);
+        };
+        if let Some(last) = last {
+            self.begin_sending(last).await?;
         }
-        *lock(&self.cloud.spare_part) = std::mem::take(&mut self.part);
+        while let Some(ended) = self.sending.join_next().await {
+            self.note(ended)?;
+        }
+        let parts = std::mem::take(&mut self.sent).into_values().collect();
+        self.cloud.api.complete_multipart(&path(&self.key)?, &id, parts).await.map_err(failure)?;
+        self.id = None;
         Ok(())
     }
 

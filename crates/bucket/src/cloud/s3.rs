@@ -14,8 +14,9 @@ use ottla_security::tls::ClientTls;
 use ring::digest::{SHA256, digest};
 
 use super::aws_login::AwsLogin;
-use super::transport::{Connection, Dialect, Transport, add_md5, hashed, header_value, no_retries};
-use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES};
+use super::hashes::{add_md5, hashed};
+use super::transport::{Connection, Dialect, Transport, header_value, no_retries};
+use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES, part_crcs};
 use crate::error::{Result, excerpt, invalid};
 use crate::settings::{self, Settings};
 
@@ -42,7 +43,7 @@ pub struct S3Options {
     pub login: AwsLogin,
     /// What a request has that makes an object. The names are in lower case.
     pub headers: Vec<(&'static str, String)>,
-    /// Whether a body has Content-MD5 beside its signed SHA-256.
+    /// Whether a body has Content-MD5 beside its signed checksum.
     pub sends_md5: bool,
     pub part_bytes: u64,
     pub connection: Connection,
@@ -151,9 +152,16 @@ impl Dialect for S3 {
         header_value("authorization", &keys.access_key_id)?;
         header_value("x-amz-security-token", token.as_deref().unwrap_or_default())?;
         let credential = AwsCredential { secret_key: keys.secret_access_key.expose().to_owned(), key_id: keys.access_key_id, token };
-        let checksum = hashed(body, |body| digest(&SHA256, body).as_ref().to_vec()).await?;
-        let signed = AwsAuthorizer::new(&credential, "s3", &self.region).try_authorize(request, Some(&checksum));
-        signed.map_err(|error| invalid(error.to_string()))
+        let sha256 = match request.headers().contains_key(part_crcs::HEADER) {
+            true => None,
+            false => Some(hashed(body, |body| digest(&SHA256, body).as_ref().to_vec()).await?),
+        };
+        let signer = AwsAuthorizer::new(&credential, "s3", &self.region).with_sign_payload(sha256.is_some());
+        signer.try_authorize(request, sha256.as_deref()).map_err(|error| invalid(error.to_string()))
+    }
+
+    fn signs_crcs(&self) -> bool {
+        true
     }
 
     fn login(&self) -> &str {

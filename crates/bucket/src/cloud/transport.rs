@@ -7,14 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderValue, RANGE, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Response};
-use md5::{Digest, Md5};
 use object_store::client::{self, HttpConnector, HttpRequest, HttpResponse, HttpService};
 use object_store::{ClientOptions, RetryConfig};
 use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits, Socks, Way};
@@ -26,6 +24,9 @@ use ottla_wire::internal::Backoff;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::part_crcs::{self, PartCrcs};
+use super::threads;
+use crate::buffers::Buffer;
 use crate::error::{Answer, Error, ErrorKind, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
 use crate::settings::Settings;
 
@@ -34,10 +35,18 @@ const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 /// The longest pause, unless the first one is longer.
 const MAX_PAUSE: Duration = Duration::from_secs(20);
 const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generation-match"];
-/// The codes of failures that may pass, whatever their status is. The last three mean that the body
+/// The codes of failures that may pass, whatever their status is. The last four mean that the body
 /// was damaged on its way.
-const PASSING: &[&str] =
-    &["RequestTimeout", "InternalError", "SlowDown", "ConditionalRequestConflict", "BadDigest", "Md5Mismatch", "XAmzContentSHA256Mismatch"];
+const PASSING: &[&str] = &[
+    "RequestTimeout",
+    "InternalError",
+    "SlowDown",
+    "ConditionalRequestConflict",
+    "BadDigest",
+    "Md5Mismatch",
+    "XAmzContentSHA256Mismatch",
+    "XAmzContentChecksumMismatch",
+];
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 /// How a server is reached, and how long it is waited for.
@@ -80,6 +89,11 @@ pub(super) trait Dialect: Send + Sync {
     /// Adds the checksum of the body, and the login.
     async fn sign(&self, request: &mut HttpRequest, body: &Bytes) -> Result<()>;
 
+    /// Returns whether [`Dialect::sign`] knows [`part_crcs::HEADER`].
+    fn signs_crcs(&self) -> bool {
+        false
+    }
+
     /// Returns what to check if the server refuses the login.
     fn login(&self) -> &str;
 
@@ -105,6 +119,7 @@ struct Shared {
     client: HttpClient,
     connection: Connection,
     dialect: Box<dyn Dialect>,
+    part_crcs: PartCrcs,
     bucket_url: String,
     /// The scheme, the host and the port, for messages.
     server: String,
@@ -120,7 +135,8 @@ impl Transport {
         let limits = Limits { response_timeout: connection.attempt_timeout, ..Limits::default() };
         let client = HttpClient::by(connection.way.clone(), connection.tls.clone(), limits);
         let server = bucket_url.split('/').take(3).collect::<Vec<_>>().join("/");
-        Transport(Arc::new(Shared { client, connection, dialect: Box::new(dialect), bucket_url, server }))
+        let part_crcs = PartCrcs::new(dialect.signs_crcs(), &bucket_url);
+        Transport(Arc::new(Shared { client, connection, dialect: Box::new(dialect), part_crcs, bucket_url, server }))
     }
 
     /// `object_store` deletes through batches, which not every server and login allows.
@@ -146,21 +162,30 @@ impl Transport {
 }
 
 impl Shared {
-    async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
+    async fn send(self: &Arc<Self>, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
         if [Method::PUT, Method::POST].contains(request.method()) {
             let length = HeaderValue::from(request.body().len());
             request.headers_mut().insert(CONTENT_LENGTH, length);
         }
-        let Connection { attempt_timeout, call_timeout, retries, first_pause, .. } = self.connection;
+        let Connection { call_timeout, retries, first_pause, .. } = self.connection;
         let (began, pauses, mut failures) = (Instant::now(), Backoff::new(first_pause, MAX_PAUSE.max(first_pause)), 0);
+        let mut with_crc = self.part_crcs.add_to(&request).await?;
         loop {
             let left = call_timeout.saturating_sub(began.elapsed());
             let attempt = async {
-                let signed = self.signed(&request).await.map_err(Failure::Final)?;
-                timeout(attempt_timeout, self.exchange(&request, signed)).await.unwrap_or_else(|_| Err(self.late(attempt_timeout)))
+                // Any later attempt has the checksum that every server knows.
+                match with_crc.take() {
+                    Some(with_crc) => self.attempt_with_crc(&with_crc, &request).await,
+                    None => self.attempt(&request).await,
+                }
             };
             let error = match timeout(left, attempt).await.unwrap_or_else(|_| Err(self.late(call_timeout))) {
                 Ok(response) => return Ok(response),
+                // The server may want the CRCs of the parts again at the end. The next upload has none.
+                Err(Failure::Final(error)) if ends_upload(&request) && error.answer().is_some_and(|answer| answer.status == 400) => {
+                    self.part_crcs.give_up(&self.server);
+                    return Err(error);
+                }
                 Err(Failure::Final(error)) if error.kind == ErrorKind::Conflict && failures > 0 => {
                     return Err(unavailable("the object has changed, perhaps by an attempt of this write whose answer was lost"));
                 }
@@ -175,6 +200,22 @@ impl Shared {
             sleep(pause).await;
             failures = failures.saturating_add(1);
         }
+    }
+
+    async fn attempt_with_crc(self: &Arc<Self>, with_crc: &Request<Bytes>, usual: &Request<Bytes>) -> Result<Response<Bytes>, Failure> {
+        match self.attempt(with_crc).await {
+            Ok(response) if part_crcs::is_confirmed(with_crc, &response) => Ok(response),
+            Err(failure @ Failure::MayPass(_)) => Err(failure),
+            // Only a success without the CRC shows that a refusal was about it.
+            _ => self.attempt(usual).await.inspect(|_| self.part_crcs.give_up(&self.server)),
+        }
+    }
+
+    async fn attempt(self: &Arc<Self>, request: &Request<Bytes>) -> Result<Response<Bytes>, Failure> {
+        let signed = self.signed(request).await.map_err(Failure::Final)?;
+        let (shared, request, limit) = (Arc::clone(self), request.clone(), self.connection.attempt_timeout);
+        let exchange = threads::aside(async move { shared.exchange(&request, signed).await });
+        timeout(limit, exchange).await.map_err(|_| self.late(limit))?.map_err(Failure::Final)?
     }
 
     async fn signed(&self, request: &Request<Bytes>) -> Result<Request<Bytes>> {
@@ -209,7 +250,7 @@ impl Shared {
             return Err(self.refusal(request, &response));
         }
         // `object_store` takes these words for a failure also where they are part of the key.
-        if request.method() == Method::POST && request.uri().query().is_some_and(|query| query.starts_with("uploadId=")) {
+        if ends_upload(request) {
             let harmless = Bytes::from(text().replace("InternalError", "").replace("SlowDown", ""));
             return Ok(response.map(|_| harmless));
         }
@@ -221,7 +262,7 @@ impl Shared {
 
     async fn read(&self, mut body: Incoming, expected: Option<Expected>) -> Result<Bytes, Failure> {
         let max_bytes = if let Some(Expected::AtMost(bytes) | Expected::First(bytes)) = expected { bytes } else { MAX_RESPONSE_BYTES };
-        let mut data = Vec::with_capacity(body.size_hint().lower().min(max_bytes).min(MAX_RESPONSE_BYTES) as usize);
+        let mut data = Buffer::with_capacity(body.size_hint().lower().min(max_bytes).min(MAX_RESPONSE_BYTES) as usize);
         while let Some(frame) = body.frame().await {
             let piece = frame.map_err(|_| self.lost("the connection ended in the middle of the response"))?.into_data().unwrap_or_default();
             if (data.len() + piece.len()) as u64 > max_bytes {
@@ -234,7 +275,7 @@ impl Shared {
             }
             data.extend_from_slice(&piece);
         }
-        Ok(data.into())
+        Ok(data.freeze())
     }
 
     fn late(&self, limit: Duration) -> Failure {
@@ -277,6 +318,10 @@ impl Shared {
     }
 }
 
+fn ends_upload(request: &Request<Bytes>) -> bool {
+    request.method() == Method::POST && request.uri().query().is_some_and(|query| query.starts_with("uploadId="))
+}
+
 /// `object_store` reads any XML as a list, and takes a page without a token for the last one.
 fn is_whole_page(text: &str) -> bool {
     let is_cut = xml_text(text, "IsTruncated").is_some_and(|value| value == "true");
@@ -315,22 +360,4 @@ pub(super) fn no_retries() -> RetryConfig {
 pub(super) fn header_value(name: &str, value: &str) -> Result<HeaderValue> {
     let value = HeaderValue::from_str(value).ok().filter(|_| value.is_ascii());
     value.ok_or_else(|| invalid(format!("a setting has characters that the header {name} cannot hold")))
-}
-
-/// To hash a part takes tens of milliseconds, so another thread does that.
-pub(super) async fn hashed(body: &Bytes, hash: fn(&[u8]) -> Vec<u8>) -> Result<Vec<u8>> {
-    if body.len() <= 64 << 10 {
-        return Ok(hash(body));
-    }
-    let body = body.clone();
-    tokio::task::spawn_blocking(move || hash(&body)).await.map_err(|error| unavailable(error.to_string()))
-}
-
-/// Lets the server refuse a body that has changed on its way.
-pub(super) async fn add_md5(request: &mut HttpRequest, body: &Bytes) -> Result<()> {
-    if request.method() == Method::PUT {
-        let digest = BASE64_STANDARD.encode(hashed(body, |body| Md5::digest(body).to_vec()).await?);
-        request.headers_mut().insert("content-md5", header_value("content-md5", &digest)?);
-    }
-    Ok(())
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::buffers::Buffer;
 use crate::error::{Error, Result, conflict, denied, not_found, too_large, unavailable};
 use crate::store::{Condition, Object};
 
@@ -70,7 +71,7 @@ impl Root {
         opened.filter(|(_, metadata)| metadata.is_file()).ok_or_else(|| self.check().err().unwrap_or_else(not_found))
     }
 
-    pub(super) fn read(&self, key: &str, range: Range<u64>, max_bytes: u64, mut data: Vec<u8>) -> Result<Bytes> {
+    pub(super) fn read(&self, key: &str, range: Range<u64>, max_bytes: u64, mut data: Buffer) -> Result<Bytes> {
         let (file, metadata) = self.open(key)?;
         let size = range.end.min(metadata.len()).saturating_sub(range.start);
         if size > max_bytes {
@@ -78,7 +79,7 @@ impl Root {
         }
         data.resize(size as usize, 0);
         file.read_exact_at(&mut data, range.start).map_err(failure)?;
-        Ok(data.into())
+        Ok(data.freeze())
     }
 
     pub(super) fn head(&self, key: &str) -> Result<Object> {
@@ -130,7 +131,7 @@ impl Root {
         let lock = File::options().append(true).create(true).open(self.0.join(WORK).join("lock")).map_err(failure)?;
         lock.lock().map_err(failure)?;
         let end = if matches!(condition, Condition::Absent) { 0 } else { u64::MAX };
-        let current = match self.read(key, 0..end, u64::MAX, Vec::new()) {
+        let current = match self.read(key, 0..end, u64::MAX, Buffer::default()) {
             Err(error) if error.is_not_found() => None,
             current => Some(current?),
         };

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use self::files::{Root, Unfinished};
+use crate::buffers::Buffer;
 use crate::error::{Result, unavailable};
 use crate::store::{Condition, Object, Store, Tag, Version, Writer};
 
@@ -64,13 +65,13 @@ impl Store for Directory {
     }
 
     async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)> {
-        let data = self.run(key, move |root, key| root.read(key, 0..u64::MAX, max_bytes, Vec::new())).await?;
+        let data = self.run(key, move |root, key| root.read(key, 0..u64::MAX, max_bytes, Buffer::default())).await?;
         Ok((data.clone(), Version(Tag::Content(data))))
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         // The allocator keeps freed memory with the thread that took it, and blocking threads are many.
-        let buffer = Vec::with_capacity(range.end.saturating_sub(range.start).min(MAX_RESERVED_BYTES) as usize);
+        let buffer = Buffer::with_capacity(range.end.saturating_sub(range.start).min(MAX_RESERVED_BYTES) as usize);
         self.run(key, move |root, key| root.read(key, range, u64::MAX, buffer)).await
     }
 

@@ -123,7 +123,7 @@ async fn an_upload_that_fails_or_is_dropped_is_aborted() {
     let data = Bytes::from(vec![0; (5 << 20) + 1]);
     for (key, fails) in [("part", true), ("end", true), ("SlowDown", false)] {
         let mut upload = bucket.upload(key);
-        assert_eq!(upload.write(data.clone()).await.is_err(), key == "part");
+        upload.write(data.clone()).await.unwrap();
         assert_eq!(upload.finish().await.is_err(), fails, "{key}");
         assert_eq!(mock.count(&[&format!("DELETE /b/{key}?uploadId=7")]), usize::from(fails), "{key}");
     }

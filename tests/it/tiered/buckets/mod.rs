@@ -3,5 +3,6 @@
 mod clouds;
 mod logins;
 mod mock;
+mod parts;
 mod settings;
 mod stores;

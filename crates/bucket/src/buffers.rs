@@ -1,0 +1,139 @@
+//! Uses the memory of parts and blocks again.
+//!
+//! The allocator is bad at this. It returns a large piece to the system after milliseconds, and the
+//! page faults for the next one cost more than all checksums. And if another thread frees a piece, the
+//! thread that took it may keep a hundred of them.
+
+use std::collections::VecDeque;
+use std::ops::{Deref, DerefMut};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use crate::lock;
+
+/// Capacities are multiples of this, so that buffers of nearly the same size can replace each other.
+const STEP_BYTES: usize = 64 << 10;
+/// It holds the parts of an upload, and a few blocks.
+const MAX_SPARE_BYTES: usize = 40 << 20;
+const KEPT_FOR: Duration = Duration::from_secs(10);
+
+static SPARE: Mutex<Spare> = Mutex::new(Spare::new());
+
+/// A vector whose memory goes to the next one of its size.
+#[derive(Default)]
+pub struct Buffer(Vec<u8>);
+
+impl Buffer {
+    pub fn with_capacity(capacity: usize) -> Buffer {
+        if !is_kept(capacity) {
+            return Buffer(Vec::with_capacity(capacity));
+        }
+        let capacity = capacity.next_multiple_of(STEP_BYTES);
+        let spare = lock(&SPARE).take(capacity);
+        Buffer(spare.unwrap_or_else(|| Vec::with_capacity(capacity)))
+    }
+
+    pub fn freeze(mut self) -> Bytes {
+        if is_kept(self.0.capacity()) { Bytes::from_owner(self) } else { Bytes::from(std::mem::take(&mut self.0)) }
+    }
+}
+
+fn is_kept(capacity: usize) -> bool {
+    (2 * STEP_BYTES..=MAX_SPARE_BYTES).contains(&capacity)
+}
+
+impl Deref for Buffer {
+    type Target = Vec<u8>;
+
+    fn deref(&self) -> &Vec<u8> {
+        &self.0
+    }
+}
+
+impl DerefMut for Buffer {
+    fn deref_mut(&mut self) -> &mut Vec<u8> {
+        &mut self.0
+    }
+}
+
+impl AsRef<[u8]> for Buffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Drop for Buffer {
+    fn drop(&mut self) {
+        if is_kept(self.0.capacity()) {
+            let mut spare = lock(&SPARE);
+            spare.keep(std::mem::take(&mut self.0), Instant::now());
+            spare.has_thread = spare.has_thread || std::thread::Builder::new().name("spare-buffers".to_owned()).spawn(expire).is_ok();
+        }
+    }
+}
+
+/// Frees unused buffers. It ends when none is left, so an idle process has no timer.
+fn expire() {
+    loop {
+        std::thread::sleep(KEPT_FOR);
+        let mut spare = lock(&SPARE);
+        spare.trim(Instant::now());
+        if spare.buffers.is_empty() {
+            spare.has_thread = false;
+            return;
+        }
+    }
+}
+
+struct Spare {
+    /// Each with the time of its last use, from the oldest.
+    buffers: VecDeque<(Vec<u8>, Instant)>,
+    bytes: usize,
+    has_thread: bool,
+}
+
+impl Spare {
+    const fn new() -> Spare {
+        Spare { buffers: VecDeque::new(), bytes: 0, has_thread: false }
+    }
+
+    fn take(&mut self, capacity: usize) -> Option<Vec<u8>> {
+        let at = self.buffers.iter().rposition(|(buffer, _)| buffer.capacity() == capacity)?;
+        self.bytes -= capacity;
+        self.buffers.remove(at).map(|(buffer, _)| buffer)
+    }
+
+    fn keep(&mut self, mut buffer: Vec<u8>, now: Instant) {
+        buffer.clear();
+        self.bytes += buffer.capacity();
+        self.buffers.push_back((buffer, now));
+        self.trim(now);
+    }
+
+    fn trim(&mut self, now: Instant) {
+        while let Some((oldest, used)) = self.buffers.front()
+            && (self.bytes > MAX_SPARE_BYTES || now.duration_since(*used) >= KEPT_FOR)
+        {
+            self.bytes -= oldest.capacity();
+            self.buffers.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spare_memory_comes_back_empty_and_is_limited_in_size_and_time() {
+        let (mut spare, now, size) = (Spare::new(), Instant::now(), 8 << 20);
+        (0..9).for_each(|_| spare.keep(vec![0; size], now));
+        assert_eq!((spare.bytes, spare.buffers.len()), (MAX_SPARE_BYTES, 5));
+        assert_eq!(spare.take(size - STEP_BYTES), None);
+        assert_eq!(spare.take(size).map(|buffer| (buffer.len(), buffer.capacity())), Some((0, size)));
+        spare.trim(now + KEPT_FOR);
+        assert_eq!((spare.bytes, spare.buffers.len()), (0, 0));
+    }
+}

@@ -1,0 +1,27 @@
+//! Computes the checksums of bodies.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use hyper::Method;
+use md5::{Digest, Md5};
+use object_store::client::HttpRequest;
+
+use crate::error::{Result, unavailable};
+
+/// To hash a part takes tens of milliseconds, so another thread does that.
+pub(super) async fn hashed(body: &Bytes, hash: fn(&[u8]) -> Vec<u8>) -> Result<Vec<u8>> {
+    if body.len() <= 64 << 10 {
+        return Ok(hash(body));
+    }
+    let body = body.clone();
+    tokio::task::spawn_blocking(move || hash(&body)).await.map_err(|error| unavailable(error.to_string()))
+}
+
+/// Lets the server refuse a body that has changed on its way.
+pub(super) async fn add_md5(request: &mut HttpRequest, body: &Bytes) -> Result<()> {
+    if request.method() == Method::PUT {
+        let digest = BASE64_STANDARD.encode(hashed(body, |body| Md5::digest(body).to_vec()).await?);
+        request.headers_mut().insert("content-md5", digest.try_into().expect("a header can hold base64"));
+    }
+    Ok(())
+}

@@ -1,0 +1,32 @@
+//! Runs the connections to the clouds on threads of their own, which start with the first request.
+//!
+//! To encrypt a part and write it to a socket takes milliseconds. On a broker's own threads, the
+//! requests of its clients would wait for that.
+
+use std::sync::Mutex;
+
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::JoinSet;
+
+use crate::error::{Result, unavailable};
+use crate::lock;
+
+const CORES_PER_THREAD: usize = 4;
+
+/// Dropping the result ends `work`.
+pub(super) async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T> {
+    let mut task = JoinSet::new();
+    task.spawn_on(work, &handle()?);
+    task.join_next().await.expect("the set has a task").map_err(|error| unavailable(error.to_string()))
+}
+
+fn handle() -> Result<Handle> {
+    static RUNTIME: Mutex<Option<Runtime>> = Mutex::new(None);
+    let mut runtime = lock(&RUNTIME);
+    if let Some(runtime) = &*runtime {
+        return Ok(runtime.handle().clone());
+    }
+    let count = std::thread::available_parallelism().map_or(1, usize::from).div_ceil(CORES_PER_THREAD);
+    let started = Builder::new_multi_thread().worker_threads(count).thread_name("bucket").enable_all().build();
+    Ok(runtime.insert(started.map_err(|error| unavailable(format!("cannot start a thread: {error}")))?).handle().clone())
+}
