@@ -35,6 +35,12 @@ pub(crate) fn position_before(index: &[u8], base_offset: i64, offset: i64) -> Op
     last_where::<OffsetPosition, 8>(index, base_offset, |entry| entry.offset < offset)
 }
 
+/// Returns the first entry of an offset index that is not below `offset`.
+pub(crate) fn position_from(index: &[u8], base_offset: i64, offset: i64) -> Option<OffsetPosition> {
+    let (entries, parse) = (index.as_chunks::<8>().0, |entry: &[u8; 8]| OffsetPosition::parse(entry, base_offset));
+    entries.get(entries.partition_point(|entry| parse(entry).offset < offset)).map(parse)
+}
+
 /// Returns the last entry of a time index that is below `timestamp_ms`.
 pub(crate) fn time_before(index: &[u8], base_offset: i64, timestamp_ms: i64) -> Option<TimestampOffset> {
     last_where::<TimestampOffset, 12>(index, base_offset, |entry| entry.timestamp < timestamp_ms)

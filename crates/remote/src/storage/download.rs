@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use ottla_bucket::Buffer;
 
 use super::RemoteStorage;
 use crate::cache::{Download, Kind};
@@ -24,8 +25,9 @@ pub(super) struct Opened {
     pub(super) manifest: Manifest,
     pub(super) log_key: String,
     key: Option<DataKey>,
-    /// The offsets at which the latest reads have ended. A reader that goes on there reads ahead.
-    pub(super) read_ends: Mutex<VecDeque<i64>>,
+    /// The offsets at which the latest reads have ended, each with the bytes that were read in a row
+    /// up to it. A reader that goes on there reads ahead.
+    pub(super) read_ends: Mutex<VecDeque<(i64, u64)>>,
 }
 
 impl Opened {
@@ -55,13 +57,13 @@ impl Opened {
     }
 
     /// Returns room for a decrypted chunk, and for the decoded block.
-    fn buffers(&self, block: u64, stored_len: usize) -> [Vec<u8>; 2] {
+    fn buffers(&self, block: u64, stored_len: usize) -> [Buffer; 2] {
         let index = &self.manifest.chunks;
         let size = if self.is_plain() { 0 } else { chunks::len(index.original(index.chunks_of(block))) as usize };
-        [if self.key.is_some() { stored_len } else { 0 }, size].map(Vec::with_capacity)
+        [if self.key.is_some() { stored_len } else { 0 }, size].map(Buffer::with_capacity)
     }
 
-    fn decode_block(&self, block: u64, stored: Bytes, [mut decrypted, mut decoded]: [Vec<u8>; 2]) -> Result<Bytes, String> {
+    fn decode_block(&self, block: u64, stored: Bytes, [mut decrypted, mut decoded]: [Buffer; 2]) -> Result<Bytes, String> {
         let index = &self.manifest.chunks;
         if stored.len() as u64 != chunks::len(index.stored(index.chunks_of(block))) {
             return Err("it is cut short".to_owned());
@@ -86,7 +88,7 @@ impl Opened {
                 decoded.extend_from_slice(bytes);
             }
         }
-        Ok(if self.is_plain() { stored } else { Bytes::from(decoded) })
+        Ok(if self.is_plain() { stored } else { decoded.freeze() })
     }
 }
 

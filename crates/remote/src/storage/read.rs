@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
+use ottla_bucket::Buffer;
 use ottla_wire::protocol::batch::{self, BATCH_OVERHEAD, BatchError, BatchHeader, DecompressionLimits};
 
 use super::RemoteStorage;
@@ -19,6 +20,11 @@ use crate::segment::{AbortedTxn, IndexType, SegmentMetadata};
 const MAX_READ_SIZE: usize = 16 << 20;
 /// The number of readers of one segment that are recognized when they go on.
 const MAX_READ_ENDS: usize = 64;
+/// A reader gets this many bytes ahead for each that it has read in a row, so one that soon stops
+/// wastes few downloads.
+const AHEAD_PER_BYTE: u64 = 2;
+/// A larger piece is copied on a blocking thread, where no other client's request waits for it.
+const MAX_COPIED_AT_ONCE: usize = 64 << 10;
 
 /// Whole batches that have passed all checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +77,7 @@ impl RemoteStorage {
         let (storage, segment) = (self.clone(), segment.clone());
         tokio::spawn(async move {
             let Ok(opened) = storage.open(&segment).await else { return };
-            note_read(&opened, segment.start_offset, segment.start_offset);
+            note_read(&opened, segment.start_offset, segment.start_offset, storage.0.config.read_ahead);
             storage.read_ahead(&opened, 0..storage.0.config.read_ahead);
             let _ = storage.index(&segment, IndexType::Offset).await;
         });
@@ -163,13 +169,15 @@ impl RemoteStorage {
     }
 }
 
-/// Notes where a read has ended. Returns whether it began where another had ended.
-fn note_read(opened: &Opened, offset: i64, next_offset: i64) -> bool {
+/// Notes where a read has ended. Returns the bytes that were read in a row, if it began where another
+/// had ended.
+fn note_read(opened: &Opened, offset: i64, next_offset: i64, bytes: u64) -> Option<u64> {
     let mut ends = opened.read_ends.lock().unwrap_or_else(PoisonError::into_inner);
-    let earlier = ends.iter().position(|end| *end == offset).and_then(|at| ends.remove(at));
+    let earlier = ends.iter().position(|(end, _)| *end == offset).and_then(|at| ends.remove(at));
+    let in_a_row = earlier.map(|(_, before)| before + bytes);
     ends.truncate(MAX_READ_ENDS - 1);
-    ends.push_front(next_offset);
-    earlier.is_some()
+    ends.push_front((next_offset, in_a_row.unwrap_or(bytes)));
+    in_a_row
 }
 
 fn first_at(records: &[u8], timestamp_ms: i64, from_offset: i64) -> Result<Option<FoundRecord>, BatchError> {
@@ -205,7 +213,7 @@ impl Reader<'_> {
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<Option<Batches>, RemoteError> {
-        let Some((start, first)) = self.seek(offset).await? else { return Ok(None) };
+        let Some((start, first)) = self.seek(offset, max_bytes).await? else { return Ok(None) };
         let max_bytes = if min_one_batch { max_bytes.max(first.size_bytes()) } else { max_bytes };
         if first.size_bytes() > max_bytes || first.base_offset >= upper_offset {
             // A damaged header that stayed in the cache would keep every later answer empty too.
@@ -215,15 +223,15 @@ impl Reader<'_> {
             return Ok(Some(Batches { records: Bytes::new(), first_offset: first.base_offset, next_offset: offset, is_near_end: false }));
         }
         let (records, end) = self.batches(start, max_bytes, upper_offset).await?;
-        let goes_on = note_read(&self.opened, offset, end.next_offset);
-        let ahead = end.position..end.position + if goes_on { self.storage.0.config.read_ahead } else { 0 };
+        let in_a_row = note_read(&self.opened, offset, end.next_offset, records.len() as u64).unwrap_or(0);
+        let ahead = end.position..end.position + self.storage.0.config.read_ahead.min(AHEAD_PER_BYTE * in_a_row);
         let is_near_end = ahead.end >= self.segment.size_bytes;
         self.storage.read_ahead(&self.opened, ahead);
         Ok(Some(Batches { records, first_offset: first.base_offset, next_offset: end.next_offset, is_near_end }))
     }
 
-    /// Finds the first batch that ends at or after `offset`.
-    async fn seek(&mut self, offset: i64) -> Result<Option<(Walk, BatchHeader)>, RemoteError> {
+    /// Finds the first batch that ends at or after `offset`, and asks for `max_bytes` from there on.
+    async fn seek(&mut self, offset: i64, max_bytes: usize) -> Result<Option<(Walk, BatchHeader)>, RemoteError> {
         let (storage, segment) = (self.storage, self.segment);
         if offset > segment.end_offset {
             return Ok(None);
@@ -231,8 +239,12 @@ impl Reader<'_> {
         // The search begins at an earlier batch, which shows if the wanted one's offset is too low.
         let index = if offset > segment.start_offset { storage.index(segment, IndexType::Offset).await? } else { Bytes::new() };
         let entry = indexes::position_before(&index, segment.start_offset, offset);
-        drop(index);
         let mut walk = Walk::new(segment, entry.map_or(0, |entry| entry.position as u64));
+        // The batch begins at the next entry at the latest, so all blocks can come at the same time.
+        let latest = indexes::position_from(&index, segment.start_offset, offset).map_or(0, |entry| entry.position as u64);
+        let latest = latest.clamp(walk.position, walk.position + self.opened.manifest.chunks.block_size());
+        self.ask_for_later_blocks(walk.position..latest + (max_bytes + BATCH_OVERHEAD) as u64);
+        drop(index);
         if let Some(entry) = entry
             && (walk.is_at_end() || self.header(walk).await?.base_offset > entry.offset)
         {
@@ -257,6 +269,12 @@ impl Reader<'_> {
         Ok(found)
     }
 
+    /// Starts the downloads for these positions, except the first one, for which the caller waits.
+    fn ask_for_later_blocks(&self, positions: Range<u64>) {
+        let second_block = (positions.start + 1).next_multiple_of(self.opened.manifest.chunks.block_size());
+        self.storage.read_ahead(&self.opened, second_block..positions.end);
+    }
+
     async fn header(&mut self, walk: Walk) -> Result<BatchHeader, RemoteError> {
         let bytes = self.copy(walk.position..walk.position + BATCH_OVERHEAD as u64).await?;
         walk.header(&bytes).map_err(|flaw| self.storage.damaged(&self.opened.log_key, flaw))
@@ -267,22 +285,22 @@ impl Reader<'_> {
         let storage = self.storage;
         let _turn = if max_bytes > MAX_READ_SIZE { Some(storage.0.large_batch.lock().await) } else { None };
         let positions = start.position..start.position + (max_bytes + BATCH_OVERHEAD) as u64;
-        storage.read_ahead(&self.opened, (start.position + 1).next_multiple_of(self.opened.manifest.chunks.block_size())..positions.end);
+        self.ask_for_later_blocks(positions.clone());
         let mut bytes = self.copy(positions).await?;
         self.block = None;
         let check = move || {
             start.pass_all(&bytes, max_bytes, upper_offset).map(|end| {
                 bytes.truncate((end.position - start.position) as usize);
-                (Bytes::from(bytes), end)
+                (bytes.freeze(), end)
             })
         };
         storage.decode(check).await?.map_err(|flaw| storage.damaged(&self.opened.log_key, flaw))
     }
 
     /// Returns the bytes at these positions, or fewer at the segment's end.
-    async fn copy(&mut self, positions: Range<u64>) -> Result<Vec<u8>, RemoteError> {
+    async fn copy(&mut self, positions: Range<u64>) -> Result<Buffer, RemoteError> {
         let index = &self.opened.manifest.chunks;
-        let mut bytes = Vec::with_capacity(positions.end.min(index.file_size).saturating_sub(positions.start) as usize);
+        let mut bytes = Buffer::with_capacity(positions.end.min(index.file_size).saturating_sub(positions.start) as usize);
         for number in index.blocks(positions.clone()) {
             let block = match self.block.take().filter(|(held, _)| *held == number) {
                 Some((_, block)) => block,
@@ -292,7 +310,13 @@ impl Reader<'_> {
                 }
             };
             let within = |position: u64| position.saturating_sub(number * index.block_size()).min(block.len() as u64) as usize;
-            bytes.extend_from_slice(&block[within(positions.start)..within(positions.end)]);
+            let piece = block.slice(within(positions.start)..within(positions.end));
+            let is_small = piece.len() <= MAX_COPIED_AT_ONCE;
+            let append = move || {
+                bytes.extend_from_slice(&piece);
+                bytes
+            };
+            bytes = if is_small { append() } else { self.storage.decode(append).await? };
             self.block = Some((number, block));
         }
         Ok(bytes)

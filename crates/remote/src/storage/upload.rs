@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_bucket::Buffer;
 use ottla_log::storage::fs;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader};
 use ottla_wire::protocol::compression::Compression;
@@ -141,15 +142,15 @@ impl Encoder {
     }
 
     /// Returns room for a block's records, for one compressed chunk, and for its stored form.
-    fn buffers(&self, block: u64) -> [Vec<u8>; 3] {
+    fn buffers(&self, block: u64) -> [Buffer; 3] {
         let size = chunks::len(self.chunks.original(self.chunks.chunks_of(block))) as usize;
         let bound = zstd::zstd_safe::compress_bound(size) + encryption::OVERHEAD;
-        let room = |is_needed: bool| Vec::with_capacity(if is_needed { bound } else { 0 });
-        [Vec::with_capacity(size), room(self.chunks.is_compressed()), room(self.chunks.is_compressed() || self.key.is_some())]
+        let room = |is_needed: bool| Buffer::with_capacity(if is_needed { bound } else { 0 });
+        [Buffer::with_capacity(size), room(self.chunks.is_compressed()), room(self.chunks.is_compressed() || self.key.is_some())]
     }
 
     /// Returns the stored form of the next block.
-    fn block(&mut self, block: u64, [plain, mut compressed, mut stored]: [Vec<u8>; 3]) -> Result<Bytes, RemoteError> {
+    fn block(&mut self, block: u64, [plain, mut compressed, mut stored]: [Buffer; 3]) -> Result<Bytes, RemoteError> {
         let positions = self.chunks.original(self.chunks.chunks_of(block));
         let plain = read(&self.data, positions.start, chunks::len(positions.clone()) as usize, plain)?;
         self.scan.feed(&plain).map_err(|flaw| local_damage(&self.data, flaw))?;
@@ -159,7 +160,7 @@ impl Encoder {
         let pieces = plain.chunks(self.chunks.chunk_size as usize);
         if self.key.is_none() && !self.chunks.is_compressed() {
             self.chunk_crcs.extend(pieces.map(crc32c::crc32c));
-            return Ok(Bytes::from(plain));
+            return Ok(plain.freeze());
         }
         for chunk in pieces {
             let chunk = if self.chunks.is_compressed() { chunks::compress_into(chunk, &mut compressed) } else { chunk };
@@ -173,7 +174,7 @@ impl Encoder {
                 ends.push(ends.last().copied().unwrap_or(0) + (stored.len() - start) as u32);
             }
         }
-        Ok(Bytes::from(stored))
+        Ok(stored.freeze())
     }
 
     /// Returns the manifest and the stored form of each index.
@@ -198,7 +199,7 @@ impl Encoder {
     }
 }
 
-fn read(data: &SegmentData, position: u64, len: usize, mut bytes: Vec<u8>) -> Result<Vec<u8>, RemoteError> {
+fn read(data: &SegmentData, position: u64, len: usize, mut bytes: Buffer) -> Result<Buffer, RemoteError> {
     bytes.resize(len, 0);
     match fs::read_at(&data.log.file, &data.log_path, &mut bytes, data.log.position + position) {
         Ok(read) if read == len => Ok(bytes),
@@ -208,7 +209,7 @@ fn read(data: &SegmentData, position: u64, len: usize, mut bytes: Vec<u8>) -> Re
 }
 
 fn begins_compressed(data: &SegmentData) -> Result<bool, RemoteError> {
-    let head = read(data, 0, data.log.len.min(BATCH_OVERHEAD), Vec::new())?;
+    let head = read(data, 0, data.log.len.min(BATCH_OVERHEAD), Buffer::default())?;
     Ok(BatchHeader::parse(&head).is_ok_and(|header| header.compression() != Ok(Compression::None)))
 }
 

@@ -264,6 +264,35 @@ async fn readers_share_each_download() {
 }
 
 #[tokio::test]
+async fn a_read_asks_for_all_its_chunks_before_the_first_has_come() {
+    let (memory, log) = (Memory::new(), Partition::new(&"#".repeat(20)));
+    let storage = open(&memory, "");
+    let segment = log.upload(&storage, 0..20).await;
+    fail(&memory, Operation::Get, "log", Fault::Delay(Duration::from_secs(3600)));
+    // The index leads to the end of the first chunk, and the megabyte ends in the third.
+    tokio::select! {
+        _ = storage.read(&segment, 4, 20, 1 << 20, true) => panic!("the store hangs"),
+        () = async { while storage.stats().misses < 5 { tokio::time::sleep(Duration::from_millis(1)).await } } => {}
+        () = tokio::time::sleep(Duration::from_secs(60)) => panic!("the read waits for one chunk at a time"),
+    }
+    assert_eq!(storage.stats().misses, 5, "the manifest, the index and three chunks");
+}
+
+#[tokio::test]
+async fn reading_ahead_grows_with_what_was_read_up_to_its_limit() {
+    let (memory, log) = (Memory::new(), Partition::new(&"#".repeat(40)));
+    let storage = open(&memory, "fetch.chunk.cache.prefetch.max.size=4194304");
+    let (segment, mut chunks) = (log.upload(&storage, 0..40).await, Vec::new());
+    storage.index(&segment, IndexType::Offset).await.unwrap();
+    for offset in 0..12 {
+        storage.read(&segment, offset, 40, 1, true).await.unwrap();
+        chunks.push(storage.stats().misses - 2);
+    }
+    // Each read has 0.29 chunks. Three times their sum is asked for, but at most four chunks more.
+    assert_eq!(chunks, [1, 2, 3, 4, 5, 6, 7, 7, 7, 7, 8, 8]);
+}
+
+#[tokio::test]
 async fn the_cache_keeps_its_budget_however_small() {
     let (memory, log) = (Memory::new(), Partition::new(&"#".repeat(20)));
     let segment = log.upload(&open(&memory, "chunk.size=65536"), 0..20).await;
