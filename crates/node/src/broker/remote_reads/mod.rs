@@ -100,6 +100,8 @@ pub(crate) struct RemoteReads {
     turns: Semaphore,
     /// The number of permits that `turns` has in all.
     turn_count: Mutex<usize>,
+    /// See [`Round::give_way`].
+    responses: Semaphore,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -120,6 +122,7 @@ impl RemoteReads {
             memory: Arc::new(Semaphore::new(BUDGET_BYTES)),
             turns: Semaphore::new(0),
             turn_count: Mutex::new(0),
+            responses: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)),
         })
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{Job, Place, RemoteReads, duration};
 use crate::protocol::batch::BatchView;
@@ -32,6 +32,7 @@ pub(crate) struct Round {
     allowance: usize,
     /// By the position of the partition in the request.
     joined: HashMap<usize, Joined>,
+    has_records: bool,
 }
 
 struct Joined {
@@ -51,6 +52,7 @@ impl Round {
             max_wait: duration(&reads.config.current(), "remote.fetch.max.wait.ms"),
             allowance: (reads.memory.available_permits() / SHARE_OF_MEMORY).max(LEAST_ALLOWANCE_BYTES).min(max_bytes.max(1)),
             joined: HashMap::new(),
+            has_records: false,
         }
     }
 
@@ -91,7 +93,18 @@ impl Round {
                 }
             }
         }
+        self.has_records |= !info.records.is_empty();
         Ok(info)
+    }
+
+    /// Lets other requests go before a response with remote records, which is copied to its socket.
+    /// One download can make hundreds of them ready, and a producer would wait behind them all. So
+    /// only half of the threads send such responses, and each looks at the sockets in between.
+    pub(crate) async fn give_way(&self) {
+        if self.has_records {
+            let _turn = timeout(self.max_wait, self.reads.responses.acquire()).await;
+            tokio::task::yield_now().await;
+        }
     }
 
     fn join(&mut self, at: usize, partition: &Arc<Partition>, place: Place, max_bytes: usize) -> Option<&Job> {

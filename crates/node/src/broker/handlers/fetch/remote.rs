@@ -42,7 +42,7 @@ pub(super) async fn complete(
     let mut round = Round::new(reads, &waiter, limits.max_bytes);
     let deadline = Instant::now() + round.max_wait;
     if fill(&mut round, context, partitions, limits, pass) && round.held_until().is_none() {
-        return;
+        return give_way(&round, ctx).await;
     }
     context.send_news_to(&waiter);
     let (mut registrations, mut registered, mut is_over) = (Vec::new(), 0, false);
@@ -53,7 +53,7 @@ pub(super) async fn complete(
         let is_due = fill(&mut round, context, partitions, limits, pass);
         let held_until = round.held_until().filter(|_| is_due);
         if (is_due && held_until.is_none()) || is_over {
-            return;
+            return give_way(&round, ctx).await;
         }
         let (asleep, _waiting) = (Instant::now(), broker.metrics.requests.waits(ctx.api));
         is_over = timeout_at(held_until.unwrap_or(deadline).min(deadline), waiter.woken()).await.is_err() || Instant::now() >= deadline;
@@ -61,6 +61,12 @@ pub(super) async fn complete(
         context.take_news();
         partitions.extend(find(broker, broker.access(ctx), &context.wanted[registered..], limits));
     }
+}
+
+async fn give_way(round: &Round, ctx: &RequestContext) {
+    let asleep = Instant::now();
+    round.give_way().await;
+    ctx.waited.add(asleep.elapsed());
 }
 
 /// A follower needs the leader's log start for its rebuild.
