@@ -63,6 +63,15 @@ impl Layout {
         let (path, suffix) = key.rsplit_once('.')?;
         let (folder, name) = path.rsplit_once('/')?;
         let (start_offset, id) = split_id(name)?;
+        let (topic, topic_id, partition) = self.parse_folder(folder)?;
+        let start_offset = start_offset.parse().ok()?;
+        let segment = SegmentMetadata { topic: topic.to_owned(), topic_id, partition, start_offset, id, ..SegmentMetadata::default() };
+        let is_valid = (0..i64::MAX).contains(&start_offset) && self.suffixes().contains(&suffix);
+        (is_valid && self.path(&segment) == path).then_some((segment, suffix))
+    }
+
+    /// Returns the partition that a folder without its prefix and its last slash names.
+    pub(crate) fn parse_folder(self, folder: &str) -> Option<(&str, Uuid, i32)> {
         let (topic, topic_id, partition) = match self {
             Layout::Aiven => {
                 let (topic, partition) = folder.split_once('/')?;
@@ -76,10 +85,7 @@ impl Layout {
             }
         };
         topic_name::validate(topic).ok()?;
-        let (partition, start_offset) = (partition.parse().ok()?, start_offset.parse().ok()?);
-        let segment = SegmentMetadata { topic: topic.to_owned(), topic_id, partition, start_offset, id, ..SegmentMetadata::default() };
-        let is_valid = partition >= 0 && (0..i64::MAX).contains(&start_offset) && self.suffixes().contains(&suffix);
-        (is_valid && self.path(&segment) == path).then_some((segment, suffix))
+        Some((topic, topic_id, partition.parse().ok().filter(|partition| *partition >= 0)?))
     }
 }
 

@@ -327,7 +327,7 @@ async fn no_tools_dry_run_sends_a_change() {
         let tool = page.file_stem().and_then(std::ffi::OsStr::to_str).expect("a name");
         let has_dry_run = std::fs::read_to_string(&page).expect("readable").contains("dry\\-run");
         // These need a registry, a worker or a bucket, so tests/it/registry/schemas.rs,
-        // tests/connect/commands.rs and tests/it/tiered/restore.rs try their dry runs.
+        // tests/connect/commands.rs and tests/it/tiered/restore try their dry runs.
         let has_dry_run = has_dry_run && !["ottla-schemas", "ottla-connect", "ottla-restore"].contains(&tool);
         assert!(!has_dry_run || CHANGES.iter().any(|line| line.replace(' ', "-").starts_with(&format!("{tool}-"))), "{tool} has --dry-run");
     }

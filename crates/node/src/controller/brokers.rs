@@ -11,6 +11,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_remote::backup::plan::awaits_restore;
 use ottla_wire::internal::Collect;
 
 use super::api_error::ApiError;
@@ -81,6 +82,11 @@ impl Controller {
         }
         if request.is_migrating_zk_broker {
             let text = "Controller does not support registering ZK brokers.";
+            return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
+        }
+        // Differs: Kafka has no restore. A broker of ours gets this code for no other reason.
+        if awaits_restore(&self.image, id, request.previous_broker_epoch) {
+            let text = "The cluster was restored and this broker was not. Run 'ottla restore' on it.";
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
         }
         let version = self.metadata_version();

@@ -13,7 +13,8 @@ use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::format::stored;
 use super::logs;
-use super::store::{Result, Store, failed, last_number, next_number};
+use super::store::{BackupError, Result, Store, current, failed, last_number, next_number};
+use crate::RemoteError;
 use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
 
 /// Returns whether a topic only describes the bucket, so that a restored cluster makes it again.
@@ -143,6 +144,12 @@ pub(super) fn target_replicas(partition: &PartitionRegistration) -> Vec<i32> {
     partition.replicas.iter().copied().filter(|id| !partition.removing_replicas.contains(id)).collect()
 }
 
+/// Returns the brokers that were running or had replicas.
+pub(super) fn brokers_of(image: &MetadataImage) -> BTreeSet<i32> {
+    let replicas = image.topics.iter().flat_map(|topic| topic.partitions.values()).flat_map(|partition| target_replicas(partition));
+    replicas.chain(image.cluster.brokers.values().filter(|broker| !broker.fenced).map(|broker| broker.id)).collect()
+}
+
 pub(super) fn metadata_folder(cluster_id: &str) -> String {
     format!("clusters/{cluster_id}/metadata/")
 }
@@ -153,6 +160,20 @@ pub(super) fn metadata_name(cluster_id: &str, offset: i64) -> String {
 
 pub(super) fn positions_folder(cluster_id: &str, broker_id: i32) -> String {
     format!("clusters/{cluster_id}/positions/{broker_id}/")
+}
+
+fn stop_name(cluster_id: &str, broker: impl std::fmt::Display) -> String {
+    format!("clusters/{cluster_id}/stopped/{broker}")
+}
+
+/// Says that a broker has written nothing after its positions of this time, and has stored the metadata.
+pub async fn note_stop(store: &Store, cluster_id: &str, broker_id: i32, positions_ms: i64) -> Result<()> {
+    store.put(&stop_name(cluster_id, broker_id), &positions_ms).await
+}
+
+/// Takes [`note_stop`] back. The broker's next positions do that too.
+pub async fn forget_stop(store: &Store, cluster_id: &str, broker_id: i32) -> Result<()> {
+    store.delete(&[stop_name(cluster_id, broker_id)]).await
 }
 
 /// Where a replica starts and ends.
@@ -202,25 +223,38 @@ pub struct Backup {
     pub metadata: Metadata,
     /// By topic id and partition, each with its time.
     pub(super) positions: BTreeMap<(Uuid, i32), (i64, Position)>,
+    /// Whether all brokers have stopped cleanly, so that the positions of existing topics are the last.
+    pub(super) is_final: bool,
     pub warnings: Vec<String>,
 }
 
 impl Backup {
     pub async fn load(store: &Store, cluster_id: &str) -> Result<Backup> {
+        current(|| Backup::read(store, cluster_id)).await
+    }
+
+    async fn read(store: &Store, cluster_id: &str) -> Result<Backup> {
         let mut warnings = Vec::new();
         let versions = store.list(&metadata_folder(cluster_id)).await?;
         let Some(metadata) = store.newest(&versions).await?.or_fail(&mut warnings)? else {
             return Err(failed(format!("{} has no backup of the cluster {cluster_id}; {}", store.storage.bucket(), advice(store).await?)));
         };
-        let mut backup = Backup { cluster_id: cluster_id.to_owned(), metadata, positions: BTreeMap::new(), warnings };
+        let mut backup = Backup { cluster_id: cluster_id.to_owned(), metadata, positions: BTreeMap::new(), is_final: false, warnings };
         let mut by_broker: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in store.list(&format!("clusters/{cluster_id}/positions/")).await? {
             by_broker.entry(name.rsplit('/').nth(1).unwrap_or_default().to_owned()).or_default().push(name);
         }
-        for versions in by_broker.into_values() {
+        let mut stopped = BTreeSet::new();
+        for (broker, versions) in by_broker {
             let positions: Positions = store.newest(&versions).await?.or_fail(&mut backup.warnings)?.unwrap_or_default();
+            match store.get::<i64>(&stop_name(cluster_id, &broker)).await {
+                Ok(time_ms) if time_ms == positions.time_ms => stopped.extend(broker.parse::<i32>().ok()),
+                Ok(_) | Err(BackupError::Remote(RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => {}
+                Err(error) => return Err(error),
+            }
             backup.merge(positions);
         }
+        backup.is_final = !stopped.is_empty() && backup.warnings.is_empty() && brokers_of(&backup.metadata.image()?).is_subset(&stopped);
         Ok(backup)
     }
 
@@ -244,10 +278,15 @@ impl Backup {
     }
 }
 
+/// Returns the clusters that have a backup.
+pub(super) async fn cluster_ids(store: &Store) -> Result<BTreeSet<String>> {
+    let names = store.list("clusters/").await?;
+    Ok(names.iter().filter(|name| name.contains("/metadata/")).filter_map(|name| name.split('/').nth(1)).map(str::to_owned).collect())
+}
+
 /// Returns what to do if the expected backup is missing.
 pub(super) async fn advice(store: &Store) -> Result<String> {
-    let names = store.list("clusters/").await?;
-    let ids: BTreeSet<&str> = names.iter().filter(|name| name.contains("/metadata/")).filter_map(|name| name.split('/').nth(1)).collect();
+    let ids = cluster_ids(store).await?;
     Ok(match ids.is_empty() {
         true => "check the URL, and whether the brokers had remote.backup.enable=true".to_owned(),
         false => format!("it has backups of {}, which --of-cluster ID restores as a whole", Vec::from_iter(ids).join(", ")),

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, Writer};
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, TaggedFields, Writer};
 
 const MAGIC: &[u8] = b"ottla-backup";
 const VERSION: u8 = 1;
@@ -124,26 +124,34 @@ impl<A: Stored, B: Stored> Stored for (A, B) {
     }
 }
 
-/// Stores the fields of a structure in this order, which is part of the format.
+/// Returns a tagged field, which the objects of an earlier release lack.
+pub(super) fn tagged<T: Stored + Default>(fields: &TaggedFields, tag: u32) -> Result<T, DecodeError> {
+    fields.as_slice().iter().find(|field| field.tag == tag).map_or_else(|| Ok(T::default()), |field| decode(field.data.clone()))
+}
+
+/// Stores the fields of a structure in this order, which is part of the format. Those after a semicolon
+/// are tagged.
 macro_rules! stored {
-    ($name:ident: $($field:ident),*) => {
+    ($name:ident: $($field:ident),* $(; $($tag:literal => $later:ident),*)?) => {
         const _: () = {
             use std::result::Result;
 
-            use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, TaggedFields, Writer};
+            use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, TaggedField, TaggedFields, Writer};
             use $crate::backup::format::Stored as Field;
 
             impl Field for $name {
                 fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
                     $(Field::write(&self.$field, writer)?;)*
-                    writer.uvarint(0);
+                    let later: &[TaggedField] = &[$($(TaggedField { tag: $tag, data: $crate::backup::format::encode(&self.$later)? }),*)?];
+                    writer.tagged_fields(later, &TaggedFields::default());
                     Ok(())
                 }
 
                 fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
-                    let value = $name { $($field: Field::read(reader)?),* };
-                    reader.tagged_fields(&mut TaggedFields::default(), |_, _| Ok(false))?;
-                    Ok(value)
+                    $(let $field = Field::read(reader)?;)*
+                    let mut fields = TaggedFields::default();
+                    reader.tagged_fields(&mut fields, |_, _| Ok(false))?;
+                    Ok($name { $($field,)* $($($later: $crate::backup::format::tagged(&fields, $tag)?,)*)? })
                 }
             }
         };

@@ -1,4 +1,4 @@
-//! Writes restored logs, and the directories of a restored node.
+//! Writes the directories of restored nodes.
 //!
 //! Invariant: each directory has the file [`UNFINISHED`] from before its first change until all are
 //! durable. A node does not start on such a directory, and a restore clears no other.
@@ -8,94 +8,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use ottla_log::internal::tier::RemoteEnd;
 use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_log::raft::snapshot::Snapshot;
 use ottla_log::raft::voters::VoterSet;
-use ottla_log::storage::config::LogConfig;
 use ottla_log::storage::fs;
-use ottla_log::storage::log::Log;
 use ottla_log::storage::log_dirs::{CLUSTER_METADATA_DIR, LogDirs, LogDirsOptions};
 use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::batch::Batches;
 
-use super::cluster::values;
-use super::partition::RestoredPartition;
-use super::plan::{BROKER_EPOCH, Plan, SNAPSHOT};
-use super::store::{Result, Store, blocking, failed, side_by_side};
-use crate::OpenTxn;
+use super::cluster::{Backup, values};
+use super::plan::{BROKER_EPOCH, Plan, SNAPSHOT, has_run};
+use super::replicas::{self, Running};
+use super::store::{Result, Store, failed, side_by_side};
 
 /// The file that marks a directory while it is being restored. It holds the new cluster's id.
 pub const UNFINISHED: &str = "restore-unfinished";
-
-/// Creates the log of a partition. `time_ms` is that of the markers, which must be equal on all
-/// replicas. The caller makes the log durable.
-pub async fn create_log(store: &Store, dirs: &Arc<LogDirs>, partition: &RestoredPartition, time_ms: i64) -> Result<Arc<Log>> {
-    let (dirs, restored) = (Arc::clone(dirs), Arc::new(partition.clone()));
-    let filled = async {
-        let planned = Arc::clone(&restored);
-        let log = blocking(move || begin(&dirs, &planned)).await?;
-        if let Some(index) = &partition.index {
-            for number in 0..index.part_count() {
-                let (part, log) = (index.part(store, number).await?, Arc::clone(&log));
-                blocking(move || append(&log, &part)).await?;
-            }
-        }
-        blocking(move || end(&log, &restored, time_ms).map(|()| log)).await
-    };
-    filled.await.map_err(|error| failed(format!("cannot restore {}: {error}", partition.name())))
-}
-
-fn begin(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc<Log>> {
-    // The log gets its topic's configs when the broker begins to serve it.
-    let config = Arc::new(LogConfig { retention_ms: -1, retention_bytes: -1, ..LogConfig::default() });
-    let log = dirs.create(&partition.name(), partition.topic_id, None, config).map_err(failed)?;
-    if let Some((leader_epoch_checkpoint, producer_snapshot)) = partition.tiered.clone() {
-        let end = RemoteEnd { next_offset: partition.end_offset, leader_epoch_checkpoint, producer_snapshot };
-        log.continue_after(partition.log_start_offset, &end).map_err(failed)?;
-    } else if partition.log_start_offset > 0 {
-        log.truncate_fully_and_start_at(partition.log_start_offset).map_err(failed)?;
-    }
-    Ok(log)
-}
-
-/// Appends batch by batch, because those of a compacted log may lie too far apart for one segment.
-fn append(log: &Log, batches: &[u8]) -> Result<()> {
-    for batch in Batches::new(batches) {
-        let batch = batch.map_err(failed)?;
-        if batch.header().last_offset() >= log.log_start_offset() {
-            log.append_as_follower(batch.bytes()).map_err(failed)?;
-        }
-    }
-    log.update_high_watermark(log.log_end_offset());
-    Ok(())
-}
-
-/// Ends the open transactions, of which no coordinator knows, and commits the log.
-fn end(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Result<()> {
-    if log.log_end_offset() != partition.end_offset {
-        return Err(failed(format!("it ends at {} instead of {}", log.log_end_offset(), partition.end_offset)));
-    }
-    let active = log.active_producers();
-    for producer in &partition.producers {
-        let Some(first_offset) = producer.open_since else { continue };
-        let coordinator_epoch = active.iter().find(|it| it.producer_id == producer.id).map_or(0, |it| it.coordinator_epoch.max(0));
-        let (producer_id, producer_epoch, is_aborted) = (producer.id, producer.epoch, producer.is_aborted);
-        let open = OpenTxn { producer_id, producer_epoch, coordinator_epoch, first_offset, is_aborted };
-        log.append_as_follower(&open.marker(log.log_end_offset(), partition.leader_epoch, time_ms).map_err(failed)?).map_err(failed)?;
-    }
-    log.update_high_watermark(log.log_end_offset());
-    // The first batch may begin before the log does.
-    log.maybe_increment_log_start_offset(partition.log_start_offset).map_err(failed)?;
-    if log.last_stable_offset() < log.log_end_offset() {
-        return Err(failed(format!("the transaction at offset {} has no end", log.last_stable_offset())));
-    }
-    Ok(())
-}
 
 /// A node's part in the quorum.
 pub enum Quorum {
@@ -124,13 +54,8 @@ impl Node {
         self.log_dirs.iter().chain(self.metadata_only_dir())
     }
 
-    /// Writes the node's directories, which the caller has claimed. `users` are added to the metadata.
-    pub async fn restore(&self, store: &Store, plan: &Plan, users: &[VersionedRecord]) -> Result<()> {
-        self.format(plan, users)?;
-        if !self.is_broker {
-            return Ok(());
-        }
-        let options = || LogDirsOptions {
+    fn open(&self) -> Result<LogDirs> {
+        let options = LogDirsOptions {
             dirs: self.log_dirs.clone(),
             metadata_only_dir: self.metadata_only_dir().cloned(),
             node_id: self.id,
@@ -139,16 +64,14 @@ impl Node {
             producer_id_expiration_ms: i64::from(i32::MAX),
             progress: Arc::default(),
         };
-        let (dirs, image) = (Arc::new(LogDirs::open(options()).map_err(failed)?), plan.metadata.image()?);
-        dirs.load(&|_| Arc::default());
-        let is_own =
-            |it: &&RestoredPartition| image.topics.partition(&it.topic, it.partition).is_some_and(|it| it.replicas.contains(&self.id));
-        let parts = plan.partitions.iter().filter(is_own).map(|it| create_log(store, &dirs, it, plan.metadata.time_ms).boxed()).collect();
-        side_by_side(32, parts).await?;
+        LogDirs::open(options).map_err(failed)
+    }
+
+    fn close(&self, dirs: &LogDirs) -> Result<()> {
         dirs.checkpoint_high_watermarks();
         dirs.shutdown(BROKER_EPOCH);
         // A shutdown reports no failure, but it leaves the epoch only if all is durable.
-        if dirs.has_offline_directory() || LogDirs::open(options()).map_err(failed)?.previous_broker_epoch() != BROKER_EPOCH {
+        if dirs.has_offline_directory() || self.open()?.previous_broker_epoch() != BROKER_EPOCH {
             return Err(failed(format!("the logs of node {} could not be synced; check its disks and run the restore again", self.id)));
         }
         Ok(())
@@ -178,6 +101,45 @@ impl Node {
         fs::create_dir_all(&dir).and_then(|()| fs::write_atomically(&dir.join(SNAPSHOT.file_name()), &bytes)).map_err(failed)?;
         fs::sync_dir(&self.metadata_log_dir).map_err(failed)
     }
+}
+
+/// Writes the directories of nodes, which the caller has claimed. `users` are added to the metadata.
+///
+/// A copy has not taken the bucket, so it may find later backups than it has planned. It notes them in
+/// `plan`.
+pub async fn restore(store: &Store, nodes: &[Node], plan: &mut Plan, users: &[VersionedRecord], is_copy: bool) -> Result<()> {
+    let mut brokers = Vec::new();
+    for node in nodes {
+        node.format(plan, users)?;
+        if node.is_broker {
+            let dirs = Arc::new(node.open()?);
+            dirs.load(&|_| Arc::default());
+            brokers.push((node, dirs));
+        }
+    }
+    let (running, present) = match is_copy {
+        true => (Some(Running::OldCluster), None),
+        false if has_run(store, &plan.cluster_id).await? => {
+            (Some(Running::NewCluster), Some(Backup::load(store, &plan.cluster_id).await?.metadata.image()?))
+        }
+        false => (None, None),
+    };
+    let (image, time_ms, mut parts) = (plan.metadata.image()?, plan.metadata.time_ms, Vec::new());
+    let mut partitions: Vec<_> = plan.partitions.iter_mut().collect();
+    // The backups of deleted topics go after their grace time.
+    partitions.retain(|it| present.as_ref().is_none_or(|present| present.topics.topic_by_id(it.topic_id).is_some()));
+    // A later backup cannot stand in for these, so they are read before there can be one.
+    partitions.sort_by_key(|it| !it.has_source_offsets);
+    for partition in partitions {
+        let Some(placed) = image.topics.partition(&partition.topic, partition.partition) else { continue };
+        let dirs: Vec<_> =
+            brokers.iter().filter(|(node, _)| placed.replicas.contains(&node.id)).map(|(_, dirs)| Arc::clone(dirs)).collect();
+        if !dirs.is_empty() {
+            parts.push(async move { replicas::create(store, dirs, partition, time_ms, running).await.map(drop) }.boxed());
+        }
+    }
+    side_by_side(32, parts).await?;
+    brokers.iter().try_for_each(|(node, dirs)| node.close(dirs))
 }
 
 /// Follows the cluster's id in [`UNFINISHED`] once nothing is left but to remove these files.

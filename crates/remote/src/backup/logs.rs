@@ -17,7 +17,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, Record};
 
 use super::format::stored;
-use super::store::{Result, Store, blocking, failed, next_number};
+use super::store::{BackupError, Result, Store, blocking, failed, last_number, next_number};
 
 const READ_BYTES: usize = 1 << 20;
 const PIECE_BYTES: usize = 4 << 20;
@@ -71,9 +71,9 @@ impl Index {
         let names = store.list(&folder(topic_id, partition)).await?;
         let index: Option<Index> = store.newest(&indexes_among(&names)).await?.or_fail(warnings)?;
         match index.as_ref().and_then(|index| index.missing_piece(&names)) {
-            Some(piece) => {
-                Err(failed(format!("the backup lacks its object {piece}; put it back, or remove its folder to go on without it")))
-            }
+            Some(piece) => Err(BackupError::Gone(format!(
+                "the backup lacks its object {piece}; put it back, or remove its folder to go on without it"
+            ))),
             None => Ok(index),
         }
     }
@@ -87,6 +87,11 @@ impl Index {
         self.pieces.iter().find(|piece| names.binary_search(piece).is_err())
     }
 
+    /// Returns whether this index still lists all pieces of an earlier one.
+    pub(super) fn keeps_pieces_of(&self, earlier: &Index) -> bool {
+        self.pieces.starts_with(&earlier.pieces)
+    }
+
     pub(super) fn part_count(&self) -> usize {
         self.pieces.len() + 1
     }
@@ -97,6 +102,36 @@ impl Index {
             Some(piece) => store.get(piece).await,
             None => Ok(self.tail.clone()),
         }
+    }
+
+    /// Reads all batches, and fails where a log would refuse them.
+    pub(super) async fn check(&self, store: &Store, topic_id: Uuid, partition: i32) -> Result<()> {
+        let (folder, mut next_offset) = (folder(topic_id, partition), None);
+        for number in 0..self.part_count() {
+            let (part, name) = (self.part(store, number).await?, self.pieces.get(number).unwrap_or(&folder));
+            for batch in Batches::new(&part) {
+                let batch = batch.and_then(|batch| batch.verify_crc().map(|()| batch)).map_err(|error| store.damaged(name, error))?;
+                if next_offset.replace(batch.header().next_offset()) > Some(batch.header().base_offset) {
+                    return Err(store.damaged(name, "its offsets go back"));
+                }
+            }
+        }
+        match next_offset.filter(|offset| *offset != self.end_offset) {
+            Some(offset) => Err(store.damaged(&folder, format!("it ends at {offset} instead of {}", self.end_offset))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the key of one of the last records. It takes at most one request.
+    pub(super) async fn sample_key(&self, store: &Store) -> Result<Option<Bytes>> {
+        for number in (0..self.part_count()).rev().take(2) {
+            let part = self.part(store, number).await?;
+            let mut batches = Batches::new(&part).map_while(|batch| batch.ok()).filter(|batch| !batch.header().is_control());
+            if let Some(key) = batches.find_map(|batch| batch.records().next()?.ok()?.key) {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
     }
 
     pub(super) async fn each_record(&self, store: &Store, visit: &mut (dyn FnMut(Record) -> Result<()> + Send)) -> Result<()> {
@@ -287,6 +322,16 @@ pub async fn back_up(
     let kept: BTreeSet<&String> = previous.pieces.iter().chain([&previous_name]).collect();
     names.retain(|name| !kept.contains(name));
     store.delete(&names).await
+}
+
+/// Returns the partitions that a broker has backed up. An index with the number 0 is from a restore.
+pub(super) async fn partitions(store: &Store) -> Result<BTreeSet<(Uuid, i32)>> {
+    let indexes = indexes_among(&store.list("logs/").await?);
+    let named = indexes.iter().filter(|name| last_number(std::slice::from_ref(*name)) > 0).filter_map(|name| {
+        let mut parts = name.split('/').skip(1);
+        Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    });
+    Ok(named.collect())
 }
 
 pub(super) async fn delete_topic(store: &Store, topic_id: Uuid) -> Result<()> {

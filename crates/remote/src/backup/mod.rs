@@ -4,8 +4,10 @@
 //! |---|---|---|
 //! | `clusters/ID/metadata/OFFSET` | The metadata, and the topics that were deleted lately | The first broker that sees a change |
 //! | `clusters/ID/positions/BROKER/NUMBER` | Where that broker's replicas start and end | That broker |
+//! | `clusters/ID/stopped/BROKER` | That its last positions are those of a clean stop | That broker |
 //! | `logs/TOPICID/PARTITION/` | The committed batches of a compacted partition | Its leader |
 //! | `clusters/ID/plan` | The state with which a restored cluster begins | `ottla restore` |
+//! | `clusters/ID/plan-settled` | The same, once the old cluster can no longer change the bucket | `ottla restore` |
 //!
 //! Invariant: a new version gets a new key and is read back, and the version before it stays. So a
 //! write that fails or lies costs no backup. Invariant: a restored cluster has a new id, so it never
@@ -18,10 +20,12 @@ pub mod install;
 pub mod logs;
 pub mod partition;
 pub mod plan;
-mod sources;
+pub mod replicas;
+pub mod sources;
 mod store;
 pub mod topic;
 pub mod torn;
+pub mod unknown;
 
 pub use store::{BackupError, Store};
 

@@ -1,5 +1,7 @@
 //! Finds out what the bucket has of one partition, and so where its restored log starts and ends.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use futures_util::FutureExt;
 use ottla_log::storage::inspect::snapshot_producers;
@@ -10,21 +12,22 @@ use ottla_wire::common::uuid::Uuid;
 use super::cluster::{Backup, Position};
 use super::format::stored;
 use super::logs::{Index, Producer};
-use super::store::{Result, Store, failed, side_by_side};
-use crate::{History, IndexType, ListedSegment};
+use super::store::{Result, Store, current, failed, side_by_side};
+use crate::{History, IndexType, ListedSegment, RemoteError, SegmentMetadata};
 
 /// More elections than the old cluster can have held since its last backup.
 const EPOCH_STEP: i32 = 1_000_000;
 /// The leader epochs with which a restored partition may begin.
-pub(super) const EPOCHS: std::ops::Range<i32> = 0..i32::MAX - EPOCH_STEP;
+pub(super) const EPOCHS: Range<i32> = 0..i32::MAX - EPOCH_STEP;
+const READERS_WAIT: &str = "readers wait there until they are moved past them";
 
-/// Which manifests of a tiered partition are read.
+/// How much of the bucket a survey reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Manifests {
-    /// This also finds holes.
+pub enum Reading {
+    /// Each piece of a backup, and the manifest and the sizes of each segment.
     All,
-    /// Only the last few, unless they leave a doubt about the end.
-    Last,
+    /// No piece, and only the last few manifests, unless they leave a doubt about the end.
+    Least,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -39,6 +42,8 @@ pub struct RestoredPartition {
     pub end_offset: i64,
     /// The number of offsets that the old cluster is known to have had and the bucket lacks.
     pub lost_offsets: i64,
+    /// Whether it is known that no others are lost.
+    pub is_loss_exact: bool,
     /// The bucket has all that was written before this time.
     pub(super) complete_until_ms: i64,
     pub(super) producers: Vec<Producer>,
@@ -47,11 +52,15 @@ pub struct RestoredPartition {
     pub(super) index: Option<Index>,
     /// Whether the topic is neither tiered nor compacted.
     pub is_only_local: bool,
+    /// Whether it has the offsets of source connectors, which were judged by this very index.
+    pub(super) has_source_offsets: bool,
+    /// The records that the restore adds, each as its timestamp, key and value.
+    pub(super) corrections: Vec<(i64, (Bytes, Bytes))>,
     pub warnings: Vec<String>,
 }
 stored!(
     RestoredPartition: topic, topic_id, partition, leader_epoch, log_start_offset, end_offset, lost_offsets, complete_until_ms, producers,
-    tiered, index, is_only_local, warnings
+    tiered, index, is_only_local, warnings; 0 => is_loss_exact, 1 => has_source_offsets, 2 => corrections
 );
 
 /// A partition as the metadata has it.
@@ -60,6 +69,8 @@ pub(super) struct Wanted {
     pub(super) topic_id: Uuid,
     pub(super) leader_epoch: i32,
     pub(super) is_tiered: bool,
+    /// Whether its position in the backup is the last that it had.
+    pub(super) is_final: bool,
 }
 
 pub(super) fn is_tiered(topic: &str, configs: &[(String, String)]) -> bool {
@@ -67,29 +78,36 @@ pub(super) fn is_tiered(topic: &str, configs: &[(String, String)]) -> bool {
         && configs.iter().any(|(name, value)| name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true"))
 }
 
-pub(super) async fn survey(store: &Store, backup: &Backup, wanted: Vec<Wanted>, manifests: Manifests) -> Result<Vec<RestoredPartition>> {
-    let parts = wanted.into_iter().map(|wanted| survey_one(store, backup, wanted, manifests).boxed()).collect();
-    side_by_side(if manifests == Manifests::All { 8 } else { 32 }, parts).await
+pub(super) async fn survey(store: &Store, backup: &Backup, wanted: Vec<Wanted>, reading: Reading) -> Result<Vec<RestoredPartition>> {
+    let mut parts = Vec::new();
+    for wanted in &wanted {
+        parts.push(current(move || survey_one(store, backup, wanted, reading)).boxed());
+    }
+    side_by_side(if reading == Reading::All { 8 } else { 32 }, parts).await
 }
 
-async fn survey_one(store: &Store, backup: &Backup, wanted: Wanted, manifests: Manifests) -> Result<RestoredPartition> {
+async fn survey_one(store: &Store, backup: &Backup, wanted: &Wanted, reading: Reading) -> Result<RestoredPartition> {
     let (topic_id, partition) = (wanted.topic_id, wanted.name.partition);
     let known = backup.positions.get(&(topic_id, partition)).copied();
     let (position_ms, position) = known.unwrap_or_default();
     let mut restored = RestoredPartition {
-        topic: wanted.name.topic,
+        topic: wanted.name.topic.clone(),
         topic_id,
         partition,
         leader_epoch: wanted.leader_epoch.max(position.leader_epoch),
         log_start_offset: position.log_start_offset,
+        is_loss_exact: wanted.is_final && known.is_some(),
         is_only_local: !wanted.is_tiered && known.is_some() && !position.is_compacted,
         ..RestoredPartition::default()
     };
     if wanted.is_tiered {
-        restored.take_segments(store, position, manifests).await?;
+        restored.take_segments(store, position, reading).await?;
     } else if !restored.is_only_local
         && let Some(index) = Index::load(store, topic_id, partition, &mut restored.warnings).await?
     {
+        if reading == Reading::All {
+            index.check(store, topic_id, partition).await?;
+        }
         restored.take_index(index);
     }
     if known.is_none() && restored.end_offset == 0 {
@@ -97,9 +115,11 @@ async fn survey_one(store: &Store, backup: &Backup, wanted: Wanted, manifests: M
             .warnings
             .push(format!("no broker has backed up where {} ends, so its empty partitions may have had records", restored.topic));
     }
-    restored.lost_offsets = position.high_watermark.saturating_sub(restored.end_offset.max(restored.log_start_offset)).max(0);
-    if restored.lost_offsets == 0 {
-        restored.complete_until_ms = restored.complete_until_ms.max(position_ms);
+    let lost_at_end = position.high_watermark.saturating_sub(restored.end_offset.max(restored.log_start_offset)).max(0);
+    restored.lost_offsets = restored.lost_offsets.saturating_add(lost_at_end);
+    if lost_at_end == 0 {
+        restored.complete_until_ms =
+            if wanted.is_final && known.is_some() { i64::MAX } else { restored.complete_until_ms.max(position_ms) };
     }
     if restored.end_offset <= restored.log_start_offset {
         // An empty log goes on after the lost records, so that their offsets are not used again.
@@ -131,6 +151,64 @@ impl RestoredPartition {
         if offset >= 0 && self.log_start_offset == self.end_offset { self.end_offset } else { offset.min(self.end_offset) }
     }
 
+    /// Returns this partition with the backup that a running cluster has put in the place of its own.
+    pub(super) async fn renewed(&self, store: &Store) -> Result<Option<RestoredPartition>> {
+        let load = || async move { Index::load(store, self.topic_id, self.partition, &mut Vec::new()).await };
+        let Some(index) = current(load).await? else { return Ok(None) };
+        let mut new = RestoredPartition { is_loss_exact: false, ..self.clone() };
+        new.take_index(index);
+        if new.end_offset <= new.log_start_offset {
+            (new.end_offset, new.producers, new.index) = (new.log_start_offset, Vec::new(), None);
+        }
+        new.lost_offsets = self.lost_offsets.saturating_sub(new.end_offset.saturating_sub(self.end_offset)).max(0);
+        Ok(Some(new))
+    }
+
+    /// Reads all that the restore of this partition would read.
+    pub(super) async fn check(&self, store: &Store) -> Result<()> {
+        let Some(index) = &self.index else { return Ok(()) };
+        match index.check(store, self.topic_id, self.partition).await {
+            Err(error) if error.is_gone() => {
+                let newer = self.renewed(store).await?.and_then(|it| it.index).ok_or(error)?;
+                newer.check(store, self.topic_id, self.partition).await
+            }
+            checked => checked,
+        }
+    }
+
+    /// Counts offsets before the end as lost.
+    fn lacks(&mut self, offsets: Range<i64>, effect: &str) {
+        if !offsets.is_empty() {
+            self.lost_offsets = self.lost_offsets.saturating_add(offsets.end.saturating_sub(offsets.start));
+            self.warnings.push(format!("{} lacks the offsets {} to {}; {effect}", self.name(), offsets.start, offsets.end - 1));
+        }
+    }
+
+    /// Notes the segments whose manifests have outlasted their other objects.
+    async fn confirm(&mut self, store: &Store, history: &History) -> Result<()> {
+        let mut parts = Vec::new();
+        for segment in &history.segments {
+            parts.push(flaw_of(store, segment).boxed());
+        }
+        let flaws = side_by_side(16, parts).await?;
+        if flaws.iter().all(Option::is_none) {
+            return Ok(());
+        }
+        let listed = store.storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
+        let mut counted_until = self.log_start_offset;
+        for (segment, flaw) in history.segments.iter().zip(flaws) {
+            let offsets = history.offsets_of(segment);
+            match flaw {
+                // It has expired meanwhile.
+                Some(flaw) if !listed.iter().any(|it| it.id == segment.id && it.is_whole) => return Err(flaw.into()),
+                Some(flaw) => self.lacks(offsets.start.max(counted_until)..offsets.end, &format!("{flaw}, so {READERS_WAIT}")),
+                None => {}
+            }
+            counted_until = counted_until.max(offsets.end);
+        }
+        Ok(())
+    }
+
     fn take_index(&mut self, mut index: Index) {
         self.leader_epoch = self.leader_epoch.max(index.last_epoch);
         self.log_start_offset = self.log_start_offset.max(index.log_start_offset);
@@ -140,27 +218,33 @@ impl RestoredPartition {
         self.index = Some(index);
     }
 
-    async fn take_segments(&mut self, store: &Store, position: Position, manifests: Manifests) -> Result<()> {
+    async fn take_segments(&mut self, store: &Store, position: Position, reading: Reading) -> Result<()> {
         let storage = &store.storage;
         let mut listed = storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
         listed.retain(|segment| segment.is_whole);
         let Some(first) = listed.first() else { return Ok(()) };
+        self.lacks(
+            self.log_start_offset..first.start_offset.min(position.high_watermark),
+            "they have expired since the backup, or are lost",
+        );
         self.log_start_offset = self.log_start_offset.max(first.start_offset);
         let (last_few, mut history) = (last_few(&listed), None);
-        if manifests == Manifests::Last && last_few.len() < listed.len() {
+        if reading == Reading::Least && last_few.len() < listed.len() {
             history = storage.histories(&last_few).await?.pop().filter(|history| is_undisputed(history, &listed, position));
         }
+        self.is_loss_exact &= reading == Reading::All;
         if history.is_none() {
             history = storage.histories(&listed).await?.pop();
-            for hole in history.iter().flat_map(History::holes).filter(|hole| hole.end > self.log_start_offset) {
-                let (name, first, last) = (TopicPartition::new(self.topic.clone(), self.partition), hole.start, hole.end - 1);
-                self.warnings
-                    .push(format!("{name} lacks the offsets {first} to {last}; readers wait there until they are moved past them"));
+            for hole in history.iter().flat_map(History::holes) {
+                self.lacks(hole.start.max(self.log_start_offset)..hole.end, READERS_WAIT);
             }
         }
         let unreadable = || failed(format!("the segments of {}-{} have changed meanwhile; try again", first.topic, first.partition));
         let history = history.ok_or_else(unreadable)?;
         let last = history.segments.last().ok_or_else(unreadable)?;
+        if reading == Reading::All {
+            self.confirm(store, &history).await?;
+        }
         let epochs = storage.index(last, IndexType::LeaderEpoch).await?;
         let snapshot = storage.index(last, IndexType::ProducerSnapshot).await?;
         let open = storage.open_txns(&history).await?;
@@ -180,6 +264,14 @@ impl RestoredPartition {
         self.complete_until_ms = last.max_timestamp_ms.min(last.event_timestamp_ms);
         self.tiered = Some((epochs, snapshot));
         Ok(())
+    }
+}
+
+async fn flaw_of(store: &Store, segment: &SegmentMetadata) -> Result<Option<RemoteError>> {
+    match store.storage.confirm(segment).await {
+        Ok(()) => Ok(None),
+        Err(flaw @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => Ok(Some(flaw)),
+        Err(error) => Err(error.into()),
     }
 }
 

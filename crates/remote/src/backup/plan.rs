@@ -1,8 +1,8 @@
 //! The state with which a restored cluster begins. The first node stores it in the bucket and the
 //! others read it there, so all replicas are equal whatever reaches the bucket in between.
 //!
-//! It is the state of a cluster whose brokers have all stopped cleanly. So with eligible leader
-//! replicas (KIP-966), a broker does not lead if it was formatted instead of restored.
+//! It is the state of a cluster whose brokers have all stopped cleanly. So the controller can tell a
+//! broker that was formatted instead of restored; see [`awaits_restore`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,12 +22,15 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::messages::ConfigRecord;
 
-use super::cluster::{self, Backup, Metadata, Position, Positions, is_bookkeeping, target_replicas, topic_configs};
+use super::cluster::{self, Backup, Metadata, Position, Positions, brokers_of, is_bookkeeping, target_replicas, topic_configs};
 use super::format::stored;
-use super::partition::{self, Manifests, RestoredPartition, Wanted};
-use super::store::{Result, Store, failed, last_number, side_by_side};
+use super::groups;
+use super::logs::Index;
+use super::partition::{self, Reading, RestoredPartition, Wanted};
+use super::sources::{self, Connector};
+use super::store::{Result, Store, current, failed, last_number, side_by_side};
 use super::torn::{self, Torn};
-use super::{groups, sources};
+use super::unknown::{self, AddedTopic, UnknownTopic};
 use crate::marker;
 
 /// Where the metadata log begins. It is ahead of an empty log, so that a controller that was only
@@ -58,8 +61,17 @@ pub struct Plan {
     pub torn: Vec<Torn>,
     pub warnings: Vec<String>,
     pub(super) positions: Positions,
+    /// Whether the old cluster's last backup is that of a clean stop of all its brokers.
+    pub has_stopped: bool,
+    /// They do not come back.
+    pub unknown_topics: Vec<UnknownTopic>,
+    pub added_topics: Vec<AddedTopic>,
+    pub connectors: Vec<Connector>,
 }
-stored!(Plan: cluster_id, old_cluster_id, old_owner, brokers, keeps_expired, metadata, partitions, groups, torn, warnings, positions);
+stored!(
+    Plan: cluster_id, old_cluster_id, old_owner, brokers, keeps_expired, metadata, partitions, groups, torn, warnings, positions;
+    0 => has_stopped, 1 => unknown_topics, 2 => added_topics, 3 => connectors
+);
 
 /// What the user has asked for.
 pub struct Request {
@@ -69,9 +81,10 @@ pub struct Request {
     pub of_cluster: Option<String>,
     /// `None` for those of the old cluster.
     pub brokers: Option<BTreeSet<i32>>,
-    pub manifests: Manifests,
+    pub reading: Reading,
     /// Whether the topics with restored records get `retention.ms=-1`.
     pub keeps_expired: bool,
+    pub added_topics: Vec<AddedTopic>,
     pub now_ms: i64,
 }
 
@@ -79,13 +92,18 @@ fn name(cluster_id: &str) -> String {
     format!("clusters/{cluster_id}/plan")
 }
 
+/// It sorts after [`name`], so it is the newer version.
+fn settled_name(cluster_id: &str) -> String {
+    format!("{}-settled", name(cluster_id))
+}
+
 /// Returns whether a cluster has backed up its metadata by itself.
-async fn has_run(store: &Store, cluster_id: &str) -> Result<bool> {
+pub(super) async fn has_run(store: &Store, cluster_id: &str) -> Result<bool> {
     Ok(last_number(&store.list(&cluster::metadata_folder(cluster_id)).await?) >= SNAPSHOT.end_offset)
 }
 
 /// Returns the partitions of the topics that `is_wanted` accepts.
-pub(super) fn partitions_in(image: &MetadataImage, is_wanted: fn(&str) -> bool) -> Vec<Wanted> {
+pub(super) fn partitions_in(image: &MetadataImage, is_final: bool, is_wanted: fn(&str) -> bool) -> Vec<Wanted> {
     let mut wanted = Vec::new();
     for topic in image.topics.iter().filter(|topic| is_wanted(&topic.name)) {
         let is_tiered = partition::is_tiered(&topic.name, &topic_configs(image, &topic.name));
@@ -94,6 +112,7 @@ pub(super) fn partitions_in(image: &MetadataImage, is_wanted: fn(&str) -> bool) 
             topic_id: topic.id,
             leader_epoch: partition.leader_epoch,
             is_tiered,
+            is_final,
         }));
     }
     wanted
@@ -112,19 +131,26 @@ impl Plan {
 
     /// Reads the bucket and changes nothing.
     pub async fn make(store: &Store, request: &Request) -> Result<Plan> {
+        current(|| Plan::read(store, request)).await
+    }
+
+    async fn read(store: &Store, request: &Request) -> Result<Plan> {
         let old_owner = marker::owner(&store.storage).await?;
-        let backup = Backup::load(store, &old_cluster(store, request, old_owner.as_ref()).await?).await?;
+        let mut backup = Backup::load(store, &old_cluster(store, request, old_owner.as_ref()).await?).await?;
         let image = backup.metadata.image()?;
         if let Some(reason) = image.topics.iter().find_map(|topic| topic_name::validate(&topic.name).err()) {
             return Err(failed(format!("the backup has an invalid topic: {reason}")));
         }
-        let mut partitions =
-            partition::survey(store, &backup, partitions_in(&image, |topic| !is_bookkeeping(topic)), request.manifests).await?;
-        let states: Vec<_> = partitions.extract_if(.., |partition| partition.topic == TRANSACTION_STATE).collect();
+        let (image, unknown_topics) = unknown::complete(store, &mut backup, image, &request.added_topics).await?;
+        // The coordinators' logs come last, because their pieces are read next and are often replaced.
+        let of_users = partitions_in(&image, backup.is_final, |topic| !is_bookkeeping(topic) && !topic_name::is_internal(topic));
+        let mut partitions = partition::survey(store, &backup, of_users, request.reading).await?;
+        let connectors = sources::fit(store, &mut partitions, &unknown_topics).await?;
+        let of_coordinators = partitions_in(&image, backup.is_final, |topic| !is_bookkeeping(topic) && topic_name::is_internal(topic));
+        let mut internal = partition::survey(store, &backup, of_coordinators, request.reading).await?;
+        let states: Vec<_> = internal.extract_if(.., |partition| partition.topic == TRANSACTION_STATE).collect();
         let torn = torn::find(store, &partitions, &states).await?;
-        let mut internal: Vec<_> = partitions.extract_if(.., |partition| topic_name::is_internal(&partition.topic)).collect();
         let groups = groups::fit(store, &mut internal, &partitions, request.now_ms).await?;
-        let of_sources = sources::warnings(store, &partitions).await?;
         // The coordinators begin without transactions. So they refuse every old producer, and a
         // transactional id gets a new producer id. Without their topic, old producers would hang.
         internal.extend(states.into_iter().map(|old| {
@@ -139,12 +165,16 @@ impl Plan {
         partitions.extend(internal);
         let mut plan = Plan {
             cluster_id: request.cluster_id.clone(),
-            brokers: request.brokers.clone().unwrap_or_else(|| old_brokers(&image)).into_iter().collect(),
+            brokers: request.brokers.clone().unwrap_or_else(|| brokers_of(&image)).into_iter().collect(),
             keeps_expired: request.keeps_expired,
             positions: positions(&backup, &partitions),
             metadata: Metadata { time_ms: backup.time_ms(), ..backup.metadata },
             old_cluster_id: backup.cluster_id,
-            warnings: [backup.warnings, of_sources].concat(),
+            warnings: backup.warnings,
+            has_stopped: backup.is_final,
+            added_topics: request.added_topics.clone(),
+            unknown_topics,
+            connectors,
             old_owner,
             partitions,
             groups,
@@ -156,7 +186,7 @@ impl Plan {
 
     /// Turns the old cluster's metadata into that of the new one.
     fn records(&mut self, mut image: MetadataImage, random: &mut Random) -> Result<Vec<VersionedRecord>> {
-        let keeps_replicas = old_brokers(&image).iter().eq(&self.brokers);
+        let keeps_replicas = brokers_of(&image).iter().eq(&self.brokers);
         let old = std::mem::take(&mut image.cluster);
         if old.brokers.values().flat_map(|broker| &broker.listeners).any(|listener| listener.security_protocol != PLAINTEXT) {
             self.warnings.push(WAS_SECURED.to_owned());
@@ -210,10 +240,19 @@ impl Plan {
         if let Some(first) = Plan::load(store, &self.cluster_id).await? {
             return Ok(first);
         }
+        self.save_logs(store).await?;
+        store.put_once(&name(&self.cluster_id), &self).await
+    }
+
+    async fn save_logs(&self, store: &Store) -> Result<()> {
         let internal = self.partitions.iter().filter(|partition| topic_name::is_internal(&partition.topic));
         let parts = internal.filter_map(|it| Some(it.index.as_ref()?.save(store, it.topic_id, it.partition).boxed())).collect();
-        side_by_side(16, parts).await?;
-        store.put_once(&name(&self.cluster_id), &self).await
+        side_by_side(16, parts).await.map(drop)
+    }
+
+    /// Reads all that the nodes would read for a plan that an earlier run has stored.
+    pub async fn check_backups(&self, store: &Store) -> Result<()> {
+        side_by_side(8, self.partitions.iter().map(|partition| partition.check(store).boxed()).collect()).await.map(drop)
     }
 
     /// Fails if the plan would take this node back behind what it has done since.
@@ -229,8 +268,64 @@ impl Plan {
         Ok(())
     }
 
-    /// Gives the bucket to the new cluster, after which the old one neither uploads nor deletes.
-    pub async fn take_bucket(&self, store: &Store) -> Result<()> {
+    /// Gives the bucket to the new cluster, after which the old one neither uploads nor deletes. Until
+    /// then it may have gone on, so this returns the plan that all nodes restore.
+    pub async fn take_bucket(self, store: &Store, now_ms: i64) -> Result<Plan> {
+        self.hand_over(store).await?;
+        let id = self.cluster_id.clone();
+        let settled = store.newest(&store.list(&settled_name(&id)).await?).await?.or_fail(&mut Vec::new())?;
+        if has_run(store, &id).await? {
+            return Ok(settled.unwrap_or(self));
+        }
+        let plan = match settled {
+            Some(plan) => plan,
+            None if self.is_outdated(store).await? => store.put_once(&settled_name(&id), &self.made_again(store, now_ms).await?).await?,
+            None => store.put_once(&settled_name(&id), &self).await?,
+        };
+        plan.back_up(store, SNAPSHOT.end_offset - 1).await?;
+        Ok(plan)
+    }
+
+    /// A leader deletes only pieces that its last index lacks. So a backup that was under way when the
+    /// bucket was taken leaves those that this function finds.
+    async fn is_outdated(&self, store: &Store) -> Result<bool> {
+        let mut parts = Vec::new();
+        for it in &self.partitions {
+            let Some(planned) = it.index.as_ref().filter(|index| index.part_count() > 1) else { continue };
+            parts.push(
+                current(move || async move {
+                    let newest = Index::load(store, it.topic_id, it.partition, &mut Vec::new()).await?;
+                    Ok(newest.is_some_and(|newest| newest.keeps_pieces_of(planned)))
+                })
+                .boxed(),
+            );
+        }
+        let has_gone_on = Backup::load(store, &self.old_cluster_id).await?.time_ms() != self.metadata.time_ms;
+        Ok(has_gone_on || side_by_side(32, parts).await?.contains(&false))
+    }
+
+    async fn made_again(&self, store: &Store, now_ms: i64) -> Result<Plan> {
+        let request = Request {
+            cluster_id: self.cluster_id.clone(),
+            of_cluster: Some(self.old_cluster_id.clone()),
+            brokers: Some(self.brokers.iter().copied().collect()),
+            reading: Reading::Least,
+            keeps_expired: self.keeps_expired,
+            added_topics: self.added_topics.clone(),
+            now_ms,
+        };
+        let plan = Plan { old_owner: self.old_owner.clone(), ..Plan::make(store, &request).await? };
+        plan.save_logs(store).await?;
+        Ok(plan)
+    }
+
+    /// Stores a backup of the new cluster that comes before all its own.
+    async fn back_up(&self, store: &Store, version: i64) -> Result<()> {
+        store.put_once(&format!("{}{version}", cluster::positions_folder(&self.cluster_id, NO_BROKER)), &self.positions).await?;
+        store.put_once(&cluster::metadata_name(&self.cluster_id, version), &self.metadata).await.map(drop)
+    }
+
+    async fn hand_over(&self, store: &Store) -> Result<()> {
         let (id, owner) = (&self.cluster_id, marker::owner(&store.storage).await?);
         if owner.as_ref() == Some(id) {
             return Ok(());
@@ -242,8 +337,7 @@ impl Plan {
             )));
         }
         // The owner always has a backup, even if it is lost again before it starts.
-        store.put_once(&format!("{}0", cluster::positions_folder(id, NO_BROKER)), &self.positions).await?;
-        store.put_once(&cluster::metadata_name(id, SNAPSHOT.end_offset - 1), &self.metadata).await?;
+        self.back_up(store, 0).await?;
         Ok(marker::hand_over(&store.storage, id).await?)
     }
 }
@@ -273,10 +367,15 @@ pub fn is_restored(image: &MetadataImage) -> bool {
     image.producer_ids.next_producer_id >= Some(PRODUCER_ID_STEP)
 }
 
-/// Returns the brokers that were running or had replicas.
-fn old_brokers(image: &MetadataImage) -> BTreeSet<i32> {
-    let replicas = image.topics.iter().flat_map(|topic| topic.partitions.values()).flat_map(|partition| target_replicas(partition));
-    replicas.chain(image.cluster.brokers.values().filter(|broker| !broker.fenced).map(|broker| broker.id)).collect()
+/// Returns whether a broker that registers is not as the restore has left it, while a partition of its
+/// has no leader yet. It could be elected there, and the others would then drop their restored records.
+pub fn awaits_restore(image: &MetadataImage, broker_id: i32, previous_broker_epoch: i64) -> bool {
+    let is_first = image.cluster.broker(broker_id).is_some_and(|broker| broker.epoch == BROKER_EPOCH && broker.incarnation_id.is_zero());
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+    is_first
+        && previous_broker_epoch != BROKER_EPOCH
+        && is_restored(image)
+        && partitions.any(|partition| !partition.has_leader() && partition.replicas.contains(&broker_id))
 }
 
 fn kept_for_ever(topic: &str) -> VersionedRecord {
@@ -303,17 +402,22 @@ fn stopped(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> PartitionReg
     }
 }
 
-/// Returns the first positions of the new cluster.
+/// Returns the first positions of the new cluster. Each keeps the time up to which its log is complete,
+/// which only those of gone replicas can.
 fn positions(backup: &Backup, partitions: &[RestoredPartition]) -> Positions {
-    let present = partitions.iter().map(|it| Position {
-        topic_id: it.topic_id,
-        partition: it.partition,
-        leader_epoch: it.leader_epoch,
-        log_start_offset: it.log_start_offset,
-        high_watermark: it.end_offset,
-        is_compacted: !it.is_only_local && it.tiered.is_none(),
+    let time_ms = backup.time_ms();
+    let restored = partitions.iter().map(|it| {
+        let position = Position {
+            topic_id: it.topic_id,
+            partition: it.partition,
+            leader_epoch: it.leader_epoch,
+            log_start_offset: it.log_start_offset,
+            high_watermark: it.end_offset,
+            is_compacted: !it.is_only_local && it.tiered.is_none(),
+        };
+        (it.complete_until_ms.min(time_ms), position)
     });
     let deleted: BTreeSet<Uuid> = backup.metadata.deleted.iter().map(|topic| topic.id).collect();
-    let gone = backup.positions.values().filter(|(_, position)| deleted.contains(&position.topic_id)).copied().collect();
-    Positions { time_ms: backup.time_ms(), present: present.collect(), gone }
+    let gone = backup.positions.values().filter(|(_, position)| deleted.contains(&position.topic_id)).copied();
+    Positions { time_ms, present: Vec::new(), gone: restored.chain(gone).collect() }
 }

@@ -1,39 +1,245 @@
-//! Warns of source connectors that would skip records after a restore. Their offsets are in a compacted
+//! Keeps source connectors from skipping what their output has lost. Their offsets are in a compacted
 //! topic, whose backup is usually newer than the last upload of the topics that they write.
 //!
-//! The offsets stay as they are, because only a connector knows what they mean, and its source may no
-//! longer have an earlier position.
+//! A worker stores an offset only after the records before it are acknowledged. So an offset is safe if
+//! it is older than the time up to which the connector's topics are complete, and the restore repeats the
+//! last such offset. If compaction has removed it, a text takes the offset's place, on which the
+//! connector fails until the user has chosen one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::protocol::batch::Batches;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use serde_json::Value;
 
+use super::format::stored;
 use super::partition::RestoredPartition;
-use super::store::{Result, Store};
+use super::store::{Result, Store, side_by_side};
+use super::unknown::UnknownTopic;
 
-pub(super) async fn warnings(store: &Store, partitions: &[RestoredPartition]) -> Result<Vec<String>> {
-    let mut topics: BTreeSet<&String> = BTreeSet::new();
-    for partition in partitions {
-        if let Some(index) = &partition.index
-            && partition.topic.to_ascii_lowercase().contains("offset")
-            && !topics.contains(&partition.topic)
-            && begins_with_offset(&index.part(store, 0).await?)
-        {
-            topics.insert(&partition.topic);
-        }
+/// How far the clocks of workers and brokers may differ.
+const SKEW_MS: i64 = 5000;
+/// The old offset follows it.
+const HELD: &str = "ottla restore has held this offset back, because records from before it may be lost: ";
+
+/// A source connector whose offsets were ahead of its output, or may have been.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Connector {
+    pub name: String,
+    pub offsets_topic: String,
+    /// Those of its topics that may lack records.
+    pub topics: Vec<String>,
+    pub offsets: Vec<SourceOffset>,
+}
+stored!(Connector: name, offsets_topic, topics, offsets);
+
+/// All three are JSON.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SourceOffset {
+    pub partition: String,
+    pub last: String,
+    /// `None` if the offset is held back.
+    pub restored: Option<String>,
+}
+stored!(SourceOffset: partition, last, restored);
+
+/// Returns the connector and the source partition of an offset's key. Old workers wrapped it.
+fn parse_key(key: &[u8]) -> Option<(String, Value)> {
+    let key: Value = serde_json::from_slice(key).ok()?;
+    match key.get("payload").unwrap_or(&key).as_array()?.as_slice() {
+        [Value::String(connector), partition @ (Value::Object(_) | Value::Null)] => Some((connector.clone(), partition.clone())),
+        _ => None,
     }
-    let warning = |topic| {
-        format!(
-            "the source connectors with offsets in {topic} will skip what they wrote after the restored ends; stop them as soon as Connect \
-             runs, and set their offsets back"
-        )
-    };
-    Ok(topics.into_iter().map(warning).collect())
 }
 
-/// The key of an offset is a JSON array that begins with the connector's name. Old workers wrapped it.
-fn begins_with_offset(batches: &[u8]) -> bool {
-    let mut batches = Batches::new(batches).map_while(|batch| batch.ok()).filter(|batch| !batch.header().is_control());
-    let key = batches.find_map(|batch| batch.records().next()?.ok()?.key).unwrap_or_default();
-    key.starts_with(b"[\"") || key.starts_with(b"{\"schema\":null,\"payload\":[\"")
+fn has_only(partition: &Value, fields: &[&str]) -> bool {
+    partition.as_object().is_some_and(|all| all.len() == fields.len() && fields.iter().all(|field| all.contains_key(*field)))
+}
+
+/// Returns the offset in a text that an earlier restore has put in its place.
+fn held_in(value: &[u8]) -> Option<String> {
+    serde_json::from_slice::<String>(value).ok()?.strip_prefix(HELD).map(str::to_owned)
+}
+
+/// What is known of the topics that the connectors write.
+#[derive(Default)]
+struct Outputs {
+    /// By topic: for each partition the time up to which it is complete.
+    complete_until_ms: BTreeMap<String, Vec<i64>>,
+    /// By connector: the topics in its status, and the time up to which that list is complete.
+    tracked: BTreeMap<String, (BTreeSet<String>, i64)>,
+    /// Whether a topic is left out whose name is not known.
+    lacks_a_name: bool,
+}
+
+impl Outputs {
+    async fn read_status(&mut self, store: &Store, topic: &[RestoredPartition]) -> Result<()> {
+        let until_ms = topic.iter().map(|partition| partition.complete_until_ms).min().unwrap_or(0);
+        for index in topic.iter().filter_map(|partition| partition.index.as_ref()) {
+            index
+                .each_record(store, &mut |record| {
+                    let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
+                    let used = key.strip_prefix("status-topic-").and_then(|names| names.split_once(":connector-"));
+                    if let Some(connector) = used.map(|(_, connector)| connector).or(key.strip_prefix("status-connector-")) {
+                        let (topics, known_ms) = self.tracked.entry(connector.to_owned()).or_insert((BTreeSet::new(), until_ms));
+                        topics.extend(used.map(|(topic, _)| topic.to_owned()));
+                        *known_ms = until_ms.min(*known_ms);
+                    }
+                    Ok(())
+                })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the topics that a source partition may feed, each with the time up to which it has all
+    /// that came from there. Without a list in the status, that is every topic.
+    fn of(&self, connector: &str, partition: &Value) -> Vec<(&str, i64)> {
+        let (mut topics, listed_ms): (Vec<&String>, i64) = match self.tracked.get(connector) {
+            Some((topics, listed_ms)) if !topics.is_empty() => (topics.iter().collect(), *listed_ms),
+            _ => (self.complete_until_ms.keys().collect(), i64::MAX),
+        };
+        // MirrorMaker keeps a partition's number, and at most puts something before the topic's name.
+        let mut only = None;
+        if has_only(partition, &["cluster", "topic", "partition"])
+            && let Some(source) = partition["topic"].as_str()
+            && topics.iter().any(|topic| topic.ends_with(source))
+        {
+            topics.retain(|topic| topic.ends_with(source));
+            only = partition["partition"].as_u64().and_then(|index| usize::try_from(index).ok());
+        }
+        let until_ms = |topic: &String| match self.complete_until_ms.get(topic) {
+            Some(all) => only.and_then(|index| all.get(index)).or_else(|| all.iter().min()).copied().unwrap_or(0),
+            None if self.lacks_a_name => 0,
+            // It was deleted, or is in another cluster.
+            None => i64::MAX,
+        };
+        topics.into_iter().map(|topic| (topic.as_str(), until_ms(topic).min(listed_ms))).collect()
+    }
+}
+
+fn is_covered(timestamp: i64, until_ms: i64) -> bool {
+    until_ms == i64::MAX || (0..=until_ms.saturating_sub(SKEW_MS)).contains(&timestamp)
+}
+
+/// The records of one key in one partition.
+struct Versions {
+    connector: String,
+    partition: Value,
+    until_ms: i64,
+    last_ms: i64,
+    last: Option<Bytes>,
+    /// The last offset that the output covers, unless a reset has followed it.
+    covered: Option<(i64, Bytes)>,
+}
+
+/// By key: its versions in each partition that has it.
+type Keys = BTreeMap<Bytes, Vec<(usize, Versions)>>;
+
+/// Returns the keys of a topic, or `None` if it is not Connect's.
+async fn read_offsets(store: &Store, topic: &[RestoredPartition], outputs: &Outputs) -> Result<Option<Keys>> {
+    let (mut keys, mut has_other_keys) = (Keys::new(), false);
+    for (at, restored) in topic.iter().enumerate() {
+        let Some(index) = &restored.index else { continue };
+        index
+            .each_record(store, &mut |record| {
+                let key = record.key.unwrap_or_default();
+                if keys.get(&key).and_then(|places| places.last()).is_none_or(|(place, _)| *place != at) {
+                    let Some((connector, partition)) = parse_key(&key) else {
+                        has_other_keys = true;
+                        return Ok(());
+                    };
+                    let until_ms = outputs.of(&connector, &partition).iter().map(|(_, until_ms)| *until_ms).min().unwrap_or(i64::MAX);
+                    let versions = Versions { connector, partition, until_ms, last_ms: 0, last: None, covered: None };
+                    keys.entry(key.clone()).or_default().push((at, versions));
+                }
+                let Some((_, versions)) = keys.get_mut(&key).and_then(|places| places.last_mut()) else { return Ok(()) };
+                if record.value.is_none() || is_covered(record.timestamp, versions.until_ms) {
+                    versions.covered = record.value.clone().map(|value| (record.timestamp, value));
+                }
+                (versions.last_ms, versions.last) = (record.timestamp, record.value);
+                Ok(())
+            })
+            .await?;
+    }
+    let has_status = keys.values().flatten().any(|(_, versions)| outputs.tracked.contains_key(&versions.connector));
+    Ok((has_status || (is_named_for_offsets(topic) && !has_other_keys)).then_some(keys))
+}
+
+fn is_named_for_offsets(topic: &[RestoredPartition]) -> bool {
+    topic[0].topic.to_ascii_lowercase().contains("offset")
+}
+
+/// Adds the corrections to a topic of offsets, and returns the connectors that they concern.
+async fn correct(store: &Store, topic: &mut [RestoredPartition], outputs: &Outputs) -> Result<Vec<Connector>> {
+    let Some(keys) = read_offsets(store, topic, outputs).await? else { return Ok(Vec::new()) };
+    topic.iter_mut().for_each(|partition| partition.has_source_offsets = true);
+    let mut connectors: BTreeMap<&String, (BTreeSet<&str>, Vec<SourceOffset>)> = BTreeMap::new();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    for (key, places) in &keys {
+        // A key moves when its topic gets more partitions.
+        let Some((_, versions)) = places.iter().max_by_key(|(_, versions)| versions.last_ms) else { continue };
+        let Versions { connector, partition, last: Some(last), .. } = versions else { continue };
+        // MirrorMaker's heartbeats and checkpoints never read their offsets.
+        if has_only(partition, &["sourceClusterAlias", "targetClusterAlias"]) || has_only(partition, &["group", "topic", "partition"]) {
+            continue;
+        }
+        // A correction has the time of the offset that it stands for, so that a second restore prefers
+        // it to those in between.
+        let (last, restored, correction) = match (held_in(last), &versions.covered) {
+            (Some(held), _) => (held, None, None),
+            (None, Some((_, covered))) if covered == last => continue,
+            (None, Some((time_ms, covered))) => {
+                (text(last), held_in(covered).is_none().then(|| text(covered)), Some(((*time_ms).max(0), covered.clone())))
+            }
+            (None, None) => (text(last), None, Some((0, Bytes::from(Value::from(format!("{HELD}{}", text(last))).to_string())))),
+        };
+        for (at, _) in places {
+            topic[*at].corrections.extend(correction.clone().map(|(time_ms, value)| (time_ms, (key.clone(), value))));
+        }
+        let (topics, offsets) = connectors.entry(connector).or_default();
+        let behind = outputs.of(connector, partition).into_iter().filter(|(_, until_ms)| !is_covered(versions.last_ms, *until_ms));
+        topics.extend(behind.map(|(topic, _)| topic));
+        offsets.push(SourceOffset { partition: partition.to_string(), last, restored });
+    }
+    let described = connectors.into_iter().map(|(name, (topics, offsets))| Connector {
+        name: name.clone(),
+        offsets_topic: topic[0].topic.clone(),
+        topics: topics.into_iter().map(str::to_owned).collect(),
+        offsets,
+    });
+    Ok(described.collect())
+}
+
+/// Returns one of a topic's keys, which shows what the topic is for.
+async fn sample_key(store: &Store, topic: &[RestoredPartition]) -> Result<Bytes> {
+    for index in topic.iter().filter_map(|partition| partition.index.as_ref()) {
+        if let Some(key) = index.sample_key(store).await? {
+            return Ok(key);
+        }
+    }
+    Ok(Bytes::new())
+}
+
+/// Corrects the offsets of sources among `partitions`, which are sorted by topic.
+pub(super) async fn fit(store: &Store, partitions: &mut [RestoredPartition], unknown: &[UnknownTopic]) -> Result<Vec<Connector>> {
+    let mut topics: Vec<&mut [RestoredPartition]> = partitions.chunk_by_mut(|a, b| a.topic_id == b.topic_id).collect();
+    let keys = side_by_side(16, topics.iter().map(|topic| sample_key(store, topic).boxed()).collect()).await?;
+    let mut outputs = Outputs { lacks_a_name: unknown.iter().any(|topic| topic.name.is_none()), ..Outputs::default() };
+    let mut of_offsets = Vec::new();
+    for (topic, key) in topics.iter_mut().zip(&keys) {
+        outputs.complete_until_ms.insert(topic[0].topic.clone(), topic.iter().map(|it| it.complete_until_ms).collect());
+        if ["status-", "ledger-[", "snapshot-["].iter().any(|start| key.starts_with(start.as_bytes())) {
+            outputs.read_status(store, topic).await?;
+        } else if parse_key(key).is_some() {
+            of_offsets.push(topic);
+        }
+    }
+    outputs.complete_until_ms.extend(unknown.iter().filter_map(|topic| Some((topic.name.clone()?, vec![0]))));
+    let mut connectors = Vec::new();
+    // Without any worker's status, only the name can show that a topic is Connect's.
+    for topic in of_offsets.into_iter().filter(|topic| !outputs.tracked.is_empty() || is_named_for_offsets(topic)) {
+        connectors.extend(correct(store, topic, &outputs).await?);
+    }
+    Ok(connectors)
 }

@@ -1,5 +1,6 @@
 //! Reads and writes the objects of backups, checked and, if the segments are, encrypted.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use bytes::Bytes;
@@ -11,13 +12,24 @@ use super::format::{self, Stored, Unreadable};
 use crate::{RemoteError, RemoteStorage};
 
 const MAX_OBJECT_BYTES: u64 = 2 << 30;
+/// So often a reader begins again because a running cluster has replaced an object.
+pub(super) const MAX_REPLACEMENTS: usize = 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error(transparent)]
     Remote(#[from] RemoteError),
+    /// An object was named by a listing or an index, and is not there.
+    #[error("{0}")]
+    Gone(String),
     #[error("{0}")]
     Failed(String),
+}
+
+impl BackupError {
+    pub(super) fn is_gone(&self) -> bool {
+        matches!(self, BackupError::Gone(_) | BackupError::Remote(RemoteError::Missing { .. }))
+    }
 }
 
 impl From<ottla_bucket::Error> for BackupError {
@@ -35,6 +47,18 @@ pub(super) fn failed(reason: impl Display) -> BackupError {
 /// Runs work that uses the disk or much CPU time.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(failed)?
+}
+
+/// Repeats a read during which an object has gone, because a running cluster replaces its backups and
+/// lets segments expire. An object that is missed twice is lost.
+pub(super) async fn current<T, F: Future<Output = Result<T>>>(mut read: impl FnMut() -> F) -> Result<T> {
+    let mut missed = BTreeSet::new();
+    loop {
+        match read().await {
+            Err(error) if error.is_gone() && missed.len() < MAX_REPLACEMENTS && missed.insert(error.to_string()) => {}
+            result => return result,
+        }
+    }
 }
 
 /// Runs `width` parts at a time, and returns their results in their order.
@@ -89,7 +113,7 @@ impl Store {
         self.storage.bucket().url_of(&self.key(name))
     }
 
-    fn damaged(&self, name: &str, reason: impl Display) -> BackupError {
+    pub(super) fn damaged(&self, name: &str, reason: impl Display) -> BackupError {
         RemoteError::Damaged { object: self.url(name), reason: reason.to_string() }.into()
     }
 
@@ -103,7 +127,10 @@ impl Store {
     }
 
     pub(super) async fn get<T: Stored>(&self, name: &str) -> Result<T> {
-        let bytes = self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await?;
+        let bytes = match self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await {
+            Err(error) if error.is_not_found() => return Err(RemoteError::Missing { object: self.url(name) }.into()),
+            bytes => bytes?,
+        };
         let body = match (format::unframe(name, &bytes), self.storage.keys().cloned()) {
             (Ok((false, body)), _) => body,
             (Ok((true, body)), Some(keys)) => {

@@ -13,10 +13,10 @@ use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 
 use super::cluster::{Backup, DeletedTopic};
 use super::format::{self, Stored, stored};
-use super::partition::{self, Manifests, RestoredPartition, Wanted};
-use super::store::{Result, Store, failed};
+use super::partition::{self, Reading, RestoredPartition, Wanted};
+use super::store::{Result, Store, current, failed};
 use super::torn::{self, Torn};
-use super::{groups, plan};
+use super::{groups, plan, unknown};
 
 /// The tagged field of AlterReplicaLogDirs that carries [`Prepare`] and [`Progress`].
 const TAG: u32 = 10_010;
@@ -39,29 +39,40 @@ pub struct GroupOffset {
     pub has_moved: bool,
 }
 
+/// Returns how many partitions a deleted topic had. The last may have come after the metadata's backup.
+pub async fn partition_count(store: &Store, backup: &Backup, topic: &DeletedTopic) -> Result<i32> {
+    let traces = unknown::traces(store, backup, &|id, partition, _| id != topic.id || partition < topic.partitions).await?;
+    Ok(traces.get(&topic.id).map_or(topic.partitions, |trace| trace.partitions))
+}
+
 /// Finds out where these partitions of a deleted topic start and end.
 pub async fn survey(
     store: &Store,
     backup: &Backup,
     topic: &DeletedTopic,
     indexes: &[i32],
-    manifests: Manifests,
+    reading: Reading,
 ) -> Result<Vec<RestoredPartition>> {
     topic_name::validate(&topic.name).map_err(failed)?;
     let (topic_id, leader_epoch, is_tiered) = (topic.id, topic.leader_epoch, partition::is_tiered(&topic.name, &topic.configs));
     let wanted = indexes
         .iter()
-        .map(|&index| Wanted { name: TopicPartition::new(topic.name.clone(), index), topic_id, leader_epoch, is_tiered })
+        .map(|&index| Wanted { name: TopicPartition::new(topic.name.clone(), index), topic_id, leader_epoch, is_tiered, is_final: false })
         .collect();
-    partition::survey(store, backup, wanted, manifests).await
+    partition::survey(store, backup, wanted, reading).await
 }
 
 impl TopicPlan {
-    pub async fn make(store: &Store, backup: &Backup, topic: &DeletedTopic, manifests: Manifests) -> Result<TopicPlan> {
-        let partitions = survey(store, backup, topic, &Vec::from_iter(0..topic.partitions), manifests).await?;
+    pub async fn make(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: Reading) -> Result<TopicPlan> {
+        current(|| TopicPlan::read(store, backup, topic, reading)).await
+    }
+
+    async fn read(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: Reading) -> Result<TopicPlan> {
+        let indexes = Vec::from_iter(0..partition_count(store, backup, topic).await?);
+        let partitions = survey(store, backup, topic, &indexes, reading).await?;
         let internal =
-            plan::partitions_in(&backup.metadata.image()?, |name| [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name));
-        let mut states = partition::survey(store, backup, internal, manifests).await?;
+            plan::partitions_in(&backup.metadata.image()?, false, |name| [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name));
+        let mut states = partition::survey(store, backup, internal, Reading::Least).await?;
         let of_groups: Vec<_> = states.extract_if(.., |partition| partition.topic == CONSUMER_OFFSETS).collect();
         let mut plan = TopicPlan { torn: torn::find(store, &partitions, &states).await?, partitions, offsets: BTreeMap::new() };
         for entry in groups::read(store, &of_groups, topic.deleted_ms, topic.deleted_ms.saturating_sub(NOTICE_MS)).await?.iter().flatten() {

@@ -28,6 +28,22 @@ impl RemoteStorage {
         self.list_from(&self.0.layout.folder(topic, topic_id, partition), Some(topic)).await
     }
 
+    /// Returns the partitions that have a folder, without listing their objects.
+    pub(crate) async fn list_folders(&self) -> Result<Vec<(String, Uuid, i32)>, RemoteError> {
+        let (prefix, layout) = (self.0.config.prefix.as_str(), self.0.layout);
+        let below = |start: String| async move {
+            self.0.bucket.folders(&start).await.map_err(|error| RemoteError::Unavailable(self.mask(error.to_string())))
+        };
+        let mut folders = below(prefix.to_owned()).await?;
+        if layout == Layout::Aiven {
+            folders.retain(|topic| topic.strip_prefix(prefix).is_some_and(|topic| layout.parse_folder(&format!("{topic}/0")).is_some()));
+            let partitions = concurrently(folders.len(), |n| Box::pin(below(format!("{}/", folders[n])))).await?;
+            folders = partitions.concat();
+        }
+        let named = folders.iter().filter_map(|folder| layout.parse_folder(folder.strip_prefix(prefix)?));
+        Ok(named.map(|(topic, topic_id, partition)| (topic.to_owned(), topic_id, partition)).collect())
+    }
+
     async fn list_from(&self, start: &str, topic: Option<&str>) -> Result<Vec<ListedSegment>, RemoteError> {
         let (prefix, layout) = (&self.0.config.prefix, self.0.layout);
         let start = format!("{prefix}{start}");

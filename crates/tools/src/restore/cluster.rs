@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use ottla_remote::backup::Store;
 use ottla_remote::backup::install::{self, Claim, Found};
 use ottla_remote::backup::plan::{Plan, Request};
+use ottla_remote::backup::unknown::AddedTopic;
 
 use super::nodes::Target;
 use super::report::Report;
@@ -13,6 +14,7 @@ use crate::common::clock::SystemClock;
 use crate::common::inert::shell_word;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
+use crate::counts::counted;
 use crate::exit::{Exit, Failure, Usage};
 use crate::metadata::record::VersionedRecord;
 use crate::session::Session;
@@ -40,8 +42,9 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         cluster_id: cluster_id.to_string(),
         of_cluster: options.value("of-cluster")?.map(str::to_owned),
         brokers: target.brokers.clone(),
-        manifests: super::manifests(options),
+        reading: super::reading(options),
         keeps_expired: options.has("keep-expired"),
+        added_topics: options.values("add-topic").into_iter().map(added_topic).collect::<Result<_, _>>()?,
         now_ms: SystemClock::shared().now_ms(),
     };
     let begun = Plan::load(store, &request.cluster_id).await?;
@@ -55,6 +58,9 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         session.warn("the backup is more than a day old, and the cluster will delete what has expired since; --keep-expired prevents that");
     }
     if is_dry {
+        if !is_new {
+            session.with_progress("Reading the bucket", plan.check_backups(store)).await?;
+        }
         return Report::of_cluster(&plan, true).print(session);
     }
     if is_new && !is_copy && !session.confirm(&question(&plan), true)? {
@@ -70,11 +76,9 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
             check(store, &plan, &request, target).await?;
         }
         if !is_copy {
-            plan.take_bucket(store).await?;
+            plan = session.with_progress("Taking the bucket", plan.take_bucket(store, request.now_ms)).await?;
         }
-        for node in &target.nodes {
-            session.with_progress(&format!("Restoring node {}", node.id), node.restore(store, &plan, &users)).await?;
-        }
+        session.with_progress("Restoring the logs", install::restore(store, &target.nodes, &mut plan, &users, is_copy)).await?;
         claim.finish(&dirs, &plan.cluster_id)?;
     }
     let exit = Report::of_cluster(&plan, false).print(session)?;
@@ -82,6 +86,12 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
     let next = next_step(options, target, &plan)?;
     session.warn(next);
     Ok(exit)
+}
+
+fn added_topic(text: &str) -> Result<AddedTopic, Usage> {
+    let (id, name) = text.split_once('=').map_or((text, None), |(id, name)| (id, Some(name.to_owned())));
+    let id = id.parse().map_err(|_| Usage(format!("--add-topic {text}: expected the id of an unknown topic, as a dry run lists it")))?;
+    Ok(AddedTopic { id, name })
 }
 
 fn cluster_id(options: &Options, target: &Target, found: &Found) -> Result<Uuid, Usage> {
@@ -115,6 +125,10 @@ async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -
         ));
         return Err(failure.advise(format!("keep to that, or begin again with a new --cluster-id and --of-cluster {old}")).into());
     }
+    if let Some(topic) = request.added_topics.iter().find(|topic| !plan.added_topics.contains(topic)) {
+        let failure = Failure::new(format!("the restore as {} has begun without that --add-topic {}", plan.cluster_id, topic.id));
+        return Err(failure.advise(format!("keep to that, or begin again with a new --cluster-id and --of-cluster {old}")).into());
+    }
     if let Some(node) = target.nodes.iter().find(|node| node.is_broker != plan.brokers.contains(&node.id)) {
         let role = if node.is_broker { "a broker" } else { "not a broker" };
         let failure = Failure::new(format!("node {} is {role}, but the brokers are {brokers}", node.id));
@@ -126,7 +140,11 @@ async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -
 fn question(plan: &Plan) -> String {
     let (old, time) = (&plan.old_cluster_id, utc_text(plan.metadata.time_ms));
     let owner = plan.old_owner.as_ref().unwrap_or(old);
-    format!("Restore the backup of {time}? If the cluster {owner} still runs, it can no longer upload or delete.")
+    let without = match plan.unknown_topics.len() {
+        0 => String::new(),
+        count => format!(", without the {} that --dry-run lists", counted(count, "unknown topic")),
+    };
+    format!("Restore the backup of {time}{without}? If the cluster {owner} still runs, it can no longer upload or delete.")
 }
 
 fn next_step(options: &Options, target: &Target, plan: &Plan) -> Result<String, Usage> {

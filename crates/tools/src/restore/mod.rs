@@ -14,7 +14,7 @@ use std::path::Path;
 use clap::{Command, ValueHint};
 use ottla_record_tools::remote_options::Remote;
 use ottla_remote::backup::Store;
-use ottla_remote::backup::partition::Manifests;
+use ottla_remote::backup::partition::Reading;
 
 use crate::args::{self, Options, connection_args, file, flag, value};
 use crate::connect;
@@ -23,7 +23,7 @@ use crate::session::{Session, runtime};
 use crate::storage::config::read_properties;
 
 /// The options that only the restore of a whole cluster has.
-const OF_CLUSTER: [&str; 10] = [
+const OF_CLUSTER: [&str; 11] = [
     "data",
     "nodes",
     "read-only",
@@ -34,6 +34,7 @@ const OF_CLUSTER: [&str; 10] = [
     "initial-controllers",
     "no-initial-controllers",
     "add-scram",
+    "add-topic",
 ];
 
 pub(super) fn command() -> Command {
@@ -53,6 +54,7 @@ pub(super) fn command() -> Command {
             value("cluster-id", "ID", "The new cluster's id, the same on all its nodes; see 'ottla storage random-uuid'"),
             value("brokers", "ID,...", "The ids of the new cluster's brokers [default: the old ones]"),
             value("of-cluster", "ID", "The cluster to restore [default: the one that owns the bucket]"),
+            value("add-topic", "ID[=NAME]", "Also restore this topic, which the dry run lists as unknown; can be repeated"),
             flag("standalone", "This controller is the only voter of a dynamic quorum"),
             value("initial-controllers", "VOTERS", "The voters of a dynamic quorum, as ID@HOST:PORT:DIRECTORY,..."),
             flag("no-initial-controllers", "This controller joins a dynamic quorum later"),
@@ -106,7 +108,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     })
 }
 
-/// A dry run has time to look for holes, and a restore must not take longer for a larger topic.
-fn manifests(options: &Options) -> Manifests {
-    if options.has("dry-run") { Manifests::All } else { Manifests::Last }
+/// A dry run has time to read everything, and a restore must not take longer for a larger tiered topic.
+fn reading(options: &Options) -> Reading {
+    if options.has("dry-run") { Reading::All } else { Reading::Least }
 }

@@ -33,7 +33,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     let mut cluster = admin.describe_cluster(false).await?;
     let backup = Backup::load(store, cluster.cluster_id.as_deref().context("the cluster has no id")?).await?;
     let topic = choose(&backup, name, options.value("topic-id")?)?;
-    let plan = session.with_progress("Reading the bucket", TopicPlan::make(store, &backup, topic, super::manifests(options))).await?;
+    let plan = session.with_progress("Reading the bucket", TopicPlan::make(store, &backup, topic, super::reading(options))).await?;
     if plan.partitions.iter().all(|partition| partition.is_only_local) {
         return Err(Failure::new(format!("{name} was neither tiered nor compacted, so the bucket has none of its records")).into());
     }

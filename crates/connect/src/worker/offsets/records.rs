@@ -76,7 +76,9 @@ impl Stored {
                 Ok(Some(offset)) => offsets.insert(partition.clone(), offset),
                 Ok(None) => {}
                 Err(_) => {
-                    let reason = "is not a JSON object; stop the connector, and change or reset its offsets";
+                    // `ottla restore` leaves such a text where the connector would skip records.
+                    let text = serde_json::from_slice::<String>(value).map(|text| format!(" but says '{text}'")).unwrap_or_default();
+                    let reason = format!("is not a JSON object{text}; stop the connector, and change or reset its offsets");
                     return Err(ConnectError::failed(format!("the stored offset of {} {reason}", json!(partition))));
                 }
             }

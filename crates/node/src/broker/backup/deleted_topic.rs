@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow, ensure};
 use ottla_remote::backup::cluster::Backup;
-use ottla_remote::backup::partition::Manifests;
+use ottla_remote::backup::partition::Reading;
 use ottla_remote::backup::topic::{self, Prepare, Progress};
-use ottla_remote::backup::{Store, install};
+use ottla_remote::backup::{Store, replicas};
 
 use crate::broker::context::Broker;
 use crate::broker::tasks::{boxed, spawn_blocking};
@@ -77,16 +77,17 @@ async fn build(broker: &Broker, request: &Prepare) -> anyhow::Result<()> {
     let topic =
         backup.metadata.deleted.iter().find(|topic| topic.id == request.topic_id).context("its bucket has no such deleted topic")?;
     let indexes: Vec<i32> = request.partitions.iter().map(|(index, _)| *index).collect();
-    let are_valid = indexes.is_sorted_by(|a, b| a < b) && indexes.iter().all(|index| (0..topic.partitions).contains(index));
+    let count = topic::partition_count(&store, &backup, topic).await?;
+    let are_valid = indexes.is_sorted_by(|a, b| a < b) && indexes.iter().all(|index| (0..count).contains(index));
     ensure!(are_valid, "the topic has no such partitions");
     let dirs = Arc::clone(broker.replicas.log_dirs());
-    let partitions = topic::survey(&store, &backup, topic, &indexes, Manifests::Last).await?;
-    for (partition, (_, end_offset)) in partitions.iter().zip(&request.partitions) {
+    let mut partitions = topic::survey(&store, &backup, topic, &indexes, Reading::Least).await?;
+    for (partition, (_, end_offset)) in partitions.iter_mut().zip(&request.partitions) {
         let is_expected = partition.end_offset == *end_offset && partition.leader_epoch <= request.leader_epoch;
         ensure!(is_expected, "in its bucket {} ends at {}; check the URL, and try again", partition.name(), partition.end_offset);
         ensure!(broker.replicas.host().image().topics.topic(&topic.name).is_none(), "a topic of that name exists");
-        let log = install::create_log(&store, &dirs, partition, topic.deleted_ms).await?;
-        spawn_blocking(move || log.flush()).await??;
+        let logs = replicas::create(&store, vec![Arc::clone(&dirs)], partition, topic.deleted_ms, None).await?;
+        spawn_blocking(move || logs.iter().try_for_each(|log| log.flush())).await??;
     }
     spawn_blocking(move || {
         dirs.checkpoint_offsets();

@@ -5,5 +5,6 @@
 //! has checked that its cluster owns the bucket.
 
 pub(super) mod deleted_topic;
+pub(super) mod last;
 pub(super) mod rounds;
 pub(super) mod state;

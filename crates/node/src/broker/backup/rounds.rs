@@ -33,11 +33,11 @@ const RETRY: Duration = Duration::from_secs(5);
 /// So many logs of users are backed up at once, and as many of the coordinators.
 const LOGS_AT_ONCE: usize = 4;
 
-struct Rounds {
-    broker: Arc<Broker>,
-    backups: Arc<Backups>,
-    tiering: Arc<Tiering>,
-    store: Store,
+pub(super) struct Rounds {
+    pub(super) broker: Arc<Broker>,
+    pub(super) backups: Arc<Backups>,
+    pub(super) tiering: Arc<Tiering>,
+    pub(super) store: Store,
     of_users: Semaphore,
     of_coordinators: Semaphore,
 }
@@ -54,9 +54,7 @@ struct Mark {
 
 /// Runs until it is dropped.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let (Some(backups), Some(tiering)) = (broker.backups.clone(), broker.tiering.clone()) else { return };
-    let (of_users, of_coordinators) = (Semaphore::new(LOGS_AT_ONCE), Semaphore::new(LOGS_AT_ONCE));
-    let rounds = Arc::new(Rounds { store: Store::new(tiering.storage().clone()), broker, backups, tiering, of_users, of_coordinators });
+    let Some(rounds) = Rounds::of(&broker) else { return };
     tokio::join!(rounds.metadata(), rounds.positions(), rounds.logs());
 }
 
@@ -65,8 +63,21 @@ fn is_secret(config: &ConfigRecord) -> bool {
     config.resource_type == ConfigResourceType::Broker.code() && may_be_secret(&config.name) && !validation_backup::is_backup(&resource())
 }
 
+/// Returns a number that changes when a topic or a partition comes or goes.
+fn shape(image: &MetadataImage) -> i64 {
+    image.topics.iter().fold(0, |sum: i64, topic| sum.wrapping_add(topic.id.halves().1).wrapping_add(topic.partition_count() as i64))
+}
+
 impl Rounds {
-    fn grace_ms(&self) -> i64 {
+    /// Returns `None` if the broker makes no backups.
+    pub(super) fn of(broker: &Arc<Broker>) -> Option<Arc<Rounds>> {
+        let (backups, tiering) = (broker.backups.clone()?, broker.tiering.clone()?);
+        let (of_users, of_coordinators) = (Semaphore::new(LOGS_AT_ONCE), Semaphore::new(LOGS_AT_ONCE));
+        let (broker, store) = (Arc::clone(broker), Store::new(tiering.storage().clone()));
+        Some(Arc::new(Rounds { broker, backups, tiering, store, of_users, of_coordinators }))
+    }
+
+    pub(super) fn grace_ms(&self) -> i64 {
         self.broker.config().long("remote.log.deleted.topic.retention.ms")
     }
 
@@ -85,7 +96,7 @@ impl Rounds {
         is_due
     }
 
-    fn is_withheld(&self, topic: &str) -> bool {
+    pub(super) fn is_withheld(&self, topic: &str) -> bool {
         !self.store.is_encrypted() && self.backups.config.is_secret(topic, &|name| self.broker.image().topics.topic(name).is_some())
     }
 
@@ -101,10 +112,10 @@ impl Rounds {
             if !stored.as_ref().is_some_and(|(old, due_ms)| self.broker.clock.now_ms() < *due_ms && old.same_state(&image)) {
                 stored = self.backups.attempt(Part::Metadata, self.save_metadata()).await;
             }
-            let (wait, topics) = (self.wait_after(stored.is_some()), image.topics.len());
+            let (wait, topics) = (self.wait_after(stored.is_some()), shape(&image));
             sleep(wait.min(PAUSE)).await;
             // Without its metadata, a new topic's segments could not be restored.
-            let _ = timeout(wait.saturating_sub(PAUSE), self.broker.metadata.wait_for(|new| new.topics.len() != topics)).await;
+            let _ = timeout(wait.saturating_sub(PAUSE), self.broker.metadata.wait_for(|new| shape(new) != topics)).await;
         }
     }
 
@@ -112,15 +123,22 @@ impl Rounds {
         self.tiering.owns_bucket().await?;
         // Another broker may be a moment ahead of this one.
         for _ in 0..3 {
-            let (this, image) = (Arc::clone(self), self.broker.image());
-            let copy = Arc::clone(&image);
-            let metadata = spawn_blocking(move || this.metadata_of(&copy)).await.map_err(|error| error.to_string())??;
-            match metadata.save(&self.store, &self.broker.cluster_id, &image, self.grace_ms()).await.map_err(|error| error.to_string())? {
-                Some(due_ms) => return Ok((image, due_ms)),
+            match self.offer_metadata().await? {
+                Some(stored) => return Ok(stored),
                 None => sleep(PAUSE).await,
             }
         }
         Err("the bucket has later metadata than this broker; if an earlier cluster had the same id, use another prefix".to_owned())
+    }
+
+    /// Returns `None` if the bucket has later metadata.
+    pub(super) async fn offer_metadata(self: &Arc<Self>) -> Result<Option<(Arc<MetadataImage>, i64)>, String> {
+        let (this, image) = (Arc::clone(self), self.broker.image());
+        let copy = Arc::clone(&image);
+        let metadata = spawn_blocking(move || this.metadata_of(&copy)).await.map_err(|error| error.to_string())??;
+        let due_ms =
+            metadata.save(&self.store, &self.broker.cluster_id, &image, self.grace_ms()).await.map_err(|error| error.to_string())?;
+        Ok(due_ms.map(|due_ms| (image, due_ms)))
     }
 
     fn metadata_of(&self, image: &MetadataImage) -> Result<Metadata, String> {
@@ -132,7 +150,7 @@ impl Rounds {
     }
 
     /// Returns what `look` sees in the replicas of this broker whose disks answer.
-    async fn each_log<T: Send + 'static>(self: &Arc<Self>, look: fn(&Rounds, &Arc<Partition>, &Log) -> Option<T>) -> Vec<T> {
+    pub(super) async fn each_log<T: Send + 'static>(self: &Arc<Self>, look: fn(&Rounds, &Arc<Partition>, &Log) -> Option<T>) -> Vec<T> {
         let this = Arc::clone(self);
         let seen = spawn_blocking(move || {
             let partitions = this.broker.replicas.partitions();
@@ -196,6 +214,8 @@ impl Rounds {
             let led = self.each_log(|this, partition, log| this.mark(partition, log).map(|mark| (Arc::clone(partition), mark))).await;
             let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect();
             stored.retain(|name, old| led.get(name).is_some_and(|(_, mark)| *mark == *old));
+            *self.backups.stored_logs() =
+                stored.iter().map(|(name, it)| ((it.topic_id, name.partition), (it.leader_epoch, it.last_stable_offset))).collect();
             self.backups.due().retain(|part, _| !matches!(part, Part::Log(name) if !led.contains_key(name)));
             let unstable = |(name, (_, mark)): (&TopicPartition, &(Arc<Partition>, Mark))| {
                 (mark.last_stable_offset < mark.high_watermark).then(|| Part::Unstable(name.clone(), mark.last_stable_offset))
@@ -242,11 +262,11 @@ impl Rounds {
 }
 
 /// The share coordinator compacts its topic by itself.
-fn is_compacted(topic: &str, log: &Log) -> bool {
+pub(super) fn is_compacted(topic: &str, log: &Log) -> bool {
     log.config().cleanup_policy.compact || topic_name::is_internal(topic)
 }
 
-fn position(partition: &Partition, log: &Log) -> Position {
+pub(super) fn position(partition: &Partition, log: &Log) -> Position {
     let name = partition.topic_partition();
     Position {
         topic_id: partition.topic_id(),

@@ -40,6 +40,8 @@ pub(crate) struct Backups {
     pub(super) positions_requested: watch::Sender<u64>,
     /// The requests that came before the last attempt, and whether it has succeeded.
     pub(super) positions_answered: watch::Sender<(u64, bool)>,
+    /// The logs that the bucket had whole in the last round, each with its leader epoch and its end.
+    stored_logs: Mutex<BTreeMap<(Uuid, i32), (i32, i64)>>,
     /// By the id of a deleted topic: what this broker was last asked to build.
     prepared: Mutex<BTreeMap<Uuid, (Prepare, Progress)>>,
 }
@@ -52,12 +54,17 @@ impl Backups {
             due: Mutex::default(),
             positions_requested: watch::Sender::new(0),
             positions_answered: watch::Sender::new((0, true)),
+            stored_logs: Mutex::default(),
             prepared: Mutex::default(),
         })
     }
 
     pub(super) fn due(&self) -> MutexGuard<'_, BTreeMap<Part, Due>> {
         self.due.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn stored_logs(&self) -> MutexGuard<'_, BTreeMap<(Uuid, i32), (i32, i64)>> {
+        self.stored_logs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn prepared(&self) -> MutexGuard<'_, BTreeMap<Uuid, (Prepare, Progress)>> {

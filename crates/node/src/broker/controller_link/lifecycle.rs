@@ -36,6 +36,11 @@ const FENCED_INTERVAL: Duration = Duration::from_millis(100);
 /// this time, because the response waits for a commit.
 const SHORTEST_RESPONSE_LIMIT: Duration = Duration::from_secs(1);
 
+/// Why the controller answers a registration with BROKER_ID_NOT_REGISTERED.
+pub(crate) const NOT_RESTORED: &str = "its cluster comes from a restore, and its directories do not, so it joins only when restored brokers \
+                                       lead all its partitions; start those, or empty its directories and run 'ottla restore' with the \
+                                       cluster's id";
+
 /// Returns the log directories that take no new replicas (`cordoned.log.dirs`).
 pub(crate) type CordonedDirectories = Box<dyn Fn() -> Vec<Uuid> + Send + Sync>;
 
@@ -227,6 +232,7 @@ impl Task {
                 info!("waiting until the controller no longer expects the last process of broker {id}, or another broker has this id");
             }
             ErrorCode::RequestTimedOut => warn!("broker {id} is not registered yet, because no active controller can be reached"),
+            ErrorCode::BrokerIdNotRegistered => warn!("broker {id} waits: {NOT_RESTORED}"),
             _ => warn!("the controller refuses to register broker {id}: {}", code.name()),
         }
     }

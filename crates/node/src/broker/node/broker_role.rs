@@ -12,6 +12,7 @@ use super::hung_disks::{GivenUp, HungDisks};
 use super::parts::NodeParts;
 use super::start_error::StartError;
 use super::{housekeeping, replication};
+use crate::broker::backup::last::{self, LastBackup};
 use crate::broker::backup::state::Backups;
 use crate::broker::config::tiering::TieringConfig;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
@@ -192,6 +193,10 @@ impl BrokerParts {
             }
             unfenced = lifecycle.unfenced() => unfenced.map_err(|code| QuorumError::RegistrationRefused { code })?,
         }
+        let backups = Backups::new(&config).map(Arc::new);
+        if let Some(tier) = self.tier.as_ref().filter(|_| backups.is_some()) {
+            boxed(last::take_back(tier.storage().clone(), node.cluster_id.clone(), config.node_id)).await;
+        }
         let bound = reserved.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
         let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
         let tiering = self.tier.map(|tier| {
@@ -208,7 +213,7 @@ impl BrokerParts {
         let broker = Arc::new(Broker {
             streams_topics: Arc::new(StreamsTopics::new(node.controller.clone(), Arc::clone(&node.clock))),
             fetch_sessions: FetchSessions::new(slots, self.random),
-            backups: Backups::new(&config).map(Arc::new),
+            backups,
             topics_in_creation: Arc::default(),
             replica_moves: Notify::new(),
             append_queue: AppendQueue::new(Arc::clone(&node.clock)).trusting(config.trusts_compressed_batches()),
@@ -247,6 +252,7 @@ impl BrokerRole {
     pub(super) async fn shutdown(&mut self, disks: &HungDisks) {
         let config = self.broker.config();
         let hand_over = || disks.unless_hung(Some(&config.metadata_log_dir), self.lifecycle.controlled_shutdown(SHUTDOWN_PATIENCE));
+        let last_backup = disks.unless_hung(None, Box::pin(LastBackup::prepare(&self.broker))).await.flatten();
         // Other brokers copy records from this one until they know the new leaders, and clients are
         // told who these are. Without other brokers, clients lose their connections first.
         let has_successors = self.broker.has_successors();
@@ -266,6 +272,9 @@ impl BrokerRole {
             hand_over().await;
         }
         disks.unless_hung(None, self.broker.replicas.stop_fetching()).await;
+        if let Some(last_backup) = last_backup {
+            disks.unless_hung(None, Box::pin(last_backup.make())).await;
+        }
     }
 }
 

@@ -2,8 +2,8 @@
 //! dropped from a disk in reliance on it. [`ottla_remote::marker`] has the rules.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use super::own_topics::{Cursor, Fetched, OwnTopics};
 use super::{Tiering, locked, new_id, text};
 use crate::common::uuid::Uuid;
 use crate::metadata::image::BrokerRegistration;
+use crate::protocol::batch::Record;
 use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 const TAKEOVER: &str = "remote.log.storage.takeover";
@@ -46,6 +47,11 @@ struct State {
     renewed_at: Option<Instant>,
 }
 
+fn note_in(record: Record) -> Note {
+    let string = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
+    Note { key: record.key.map(string).unwrap_or_default(), value: record.value.map(string) }
+}
+
 impl Ownership {
     pub(super) fn new(topics: OwnTopics, cluster_id: String) -> Ownership {
         Ownership { topics, cluster_id, checks: AtomicU64::new(0), state: tokio::sync::Mutex::default(), problem: Mutex::default() }
@@ -67,10 +73,7 @@ impl Ownership {
             match self.topics.fetch(&topic, &[*cursor], false).await?.swap_remove(0)? {
                 Fetched::Records { bytes, .. } if bytes.is_empty() => break,
                 Fetched::Records { bytes, .. } => {
-                    let string = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
-                    let read = cursor.advance(&bytes, &mut |record| {
-                        state.notes.apply(&Note { key: record.key.map(string).unwrap_or_default(), value: record.value.map(string) });
-                    });
+                    let read = cursor.advance(&bytes, &mut |record| state.notes.apply(&note_in(record)));
                     read.map_err(|error| format!("{OWNER_TOPIC} cannot be read: {error}"))?;
                 }
                 // What was read stays true, and the next claim writes a token that all brokers find.
@@ -92,6 +95,35 @@ impl Tiering {
     /// or deletion.
     pub(crate) async fn owns_bucket(&self) -> Result<(), String> {
         self.check_store(true).await
+    }
+
+    /// As [`Tiering::owns_bucket`], for a broker that stops. The last broker of a cluster can neither
+    /// renew the token nor ask for the topic's end, because too few replicas are in sync.
+    pub(crate) async fn still_owns_bucket(&self) -> Result<(), String> {
+        if marker::owner(self.storage()).await.map_err(text)?.is_none() {
+            return self.owns_bucket().await;
+        }
+        self.read_own_replica().await?;
+        self.check_store(false).await?;
+        self.check_is_no_clone().await
+    }
+
+    /// Takes the notes that this broker's disk has beyond those that it has read. Committed or not, a
+    /// token there is one of this cluster.
+    async fn read_own_replica(&self) -> Result<(), String> {
+        let Some(partition) = self.replicas.partition(OWNER_TOPIC, 0).ok().filter(|it| !it.is_stalled()) else { return Ok(()) };
+        let Ok(log) = partition.log() else { return Ok(()) };
+        let mut state = self.ownership.state.lock().await;
+        let Some((_, mut cursor)) = state.read.filter(|(id, _)| *id == partition.topic_id()) else { return Ok(()) };
+        while cursor.next_offset < log.log_end_offset() {
+            let (log, offset) = (Arc::clone(&log), cursor.next_offset);
+            let bytes = self.limits.on_disk(move || log.read_verified(offset, 1 << 20).map_err(text)).await?;
+            cursor.advance(&bytes, &mut |record| state.notes.apply(&note_in(record))).map_err(text)?;
+            if cursor.next_offset <= offset {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Callers that wait together share a check, but never one that began before their call.

@@ -123,7 +123,7 @@ impl Partition {
 
     /// Closes the active segment if this broker uploads the partition. Returns false if that must wait:
     /// while earlier segments are not uploaded, a roll would only make more files.
-    pub(in crate::replication) fn roll_for_upload(&self) -> bool {
+    pub(crate) fn roll_for_upload(&self) -> bool {
         if self.is_stalled() {
             return false;
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use crate::broker::controller_link::lifecycle::NOT_RESTORED;
 use crate::broker::node::server::StartError;
 use crate::broker::quorum::{QuorumError, SnapshotFileError};
 use crate::common::inert::shell_quoted;
@@ -58,6 +59,9 @@ pub(super) fn explained(error: StartError) -> anyhow::Error {
                 "a registered broker has the same node.id: either another running broker, and each node needs its own id, or an earlier \
                  process of this one, whose session had not expired within initial.broker.registration.timeout.ms, and a new start works"
             );
+        }
+        StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::BrokerIdNotRegistered }) => {
+            return anyhow::anyhow!("the broker is refused: {NOT_RESTORED}");
         }
         StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::RequestTimedOut | ErrorCode::NotController }) => {
             return anyhow::anyhow!(

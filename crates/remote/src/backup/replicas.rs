@@ -1,0 +1,145 @@
+//! Builds the logs of a restored partition. All replicas get the same bytes.
+
+use std::sync::Arc;
+
+use ottla_log::internal::tier::RemoteEnd;
+use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::log::Log;
+use ottla_log::storage::log_dirs::LogDirs;
+use ottla_wire::protocol::batch::{BatchBuilder, Batches};
+use ottla_wire::protocol::compression::Compression;
+
+use super::partition::RestoredPartition;
+use super::store::{MAX_REPLACEMENTS, Result, Store, blocking, failed};
+use crate::OpenTxn;
+
+const CORRECTIONS_IN_BATCH: usize = 100;
+
+/// The cluster that goes on replacing backups while they are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Running {
+    /// The restore makes a copy of it.
+    OldCluster,
+    /// The restore adds a late broker to it. A later backup is then the beginning of the leader's log.
+    NewCluster,
+}
+
+/// Creates a log in each of `dirs`. `time_ms` is that of the markers, which must be equal on all
+/// replicas. If a later backup is used, `partition` says so afterwards. The caller makes the logs durable.
+pub async fn create(
+    store: &Store,
+    dirs: Vec<Arc<LogDirs>>,
+    partition: &mut RestoredPartition,
+    time_ms: i64,
+    running: Option<Running>,
+) -> Result<Vec<Arc<Log>>> {
+    let filled = fill(store, dirs, partition, time_ms, running).await;
+    filled.map_err(|error| failed(format!("cannot restore {}: {error}", partition.name())))
+}
+
+async fn fill(
+    store: &Store,
+    dirs: Vec<Arc<LogDirs>>,
+    partition: &mut RestoredPartition,
+    time_ms: i64,
+    running: Option<Running>,
+) -> Result<Vec<Arc<Log>>> {
+    let planned = partition.clone();
+    let logs: Vec<Arc<Log>> = blocking(move || dirs.iter().map(|dirs| begin(dirs, &planned)).collect()).await?;
+    let (mut restored, mut replacements) = (partition.clone(), 0);
+    while let Err(error) = download(store, &logs, &restored).await {
+        if !error.is_gone() || running.is_none() || replacements == MAX_REPLACEMENTS {
+            return Err(error);
+        }
+        if running == Some(Running::OldCluster) && partition.has_source_offsets {
+            return Err(failed(format!("{error}; the cluster may have replaced it just now, so run the restore again")));
+        }
+        restored = restored.renewed(store).await?.ok_or(error)?;
+        replacements += 1;
+        let start = restored.log_start_offset;
+        on_each(&logs, move |log| log.truncate_fully_and_start_at(start).map_err(failed)).await?;
+    }
+    if running == Some(Running::NewCluster) && replacements > 0 {
+        // The leader's log has the markers and the corrections already.
+        on_each(&logs, move |log| commit(log, &restored)).await?;
+    } else {
+        partition.clone_from(&restored);
+        on_each(&logs, move |log| end(log, &restored, time_ms)).await?;
+    }
+    Ok(logs)
+}
+
+async fn on_each(logs: &[Arc<Log>], work: impl Fn(&Log) -> Result<()> + Send + 'static) -> Result<()> {
+    let logs = logs.to_vec();
+    blocking(move || logs.iter().try_for_each(|log| work(log))).await
+}
+
+async fn download(store: &Store, logs: &[Arc<Log>], partition: &RestoredPartition) -> Result<()> {
+    let Some(index) = &partition.index else { return Ok(()) };
+    for number in 0..index.part_count() {
+        let part = index.part(store, number).await?;
+        on_each(logs, move |log| append(log, &part)).await?;
+    }
+    Ok(())
+}
+
+fn begin(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc<Log>> {
+    // The log gets its topic's configs when the broker begins to serve it.
+    let config = Arc::new(LogConfig { retention_ms: -1, retention_bytes: -1, ..LogConfig::default() });
+    let log = dirs.create(&partition.name(), partition.topic_id, None, config).map_err(failed)?;
+    if let Some((leader_epoch_checkpoint, producer_snapshot)) = partition.tiered.clone() {
+        let end = RemoteEnd { next_offset: partition.end_offset, leader_epoch_checkpoint, producer_snapshot };
+        log.continue_after(partition.log_start_offset, &end).map_err(failed)?;
+    } else if partition.log_start_offset > 0 {
+        log.truncate_fully_and_start_at(partition.log_start_offset).map_err(failed)?;
+    }
+    Ok(log)
+}
+
+/// Appends batch by batch, because those of a compacted log may lie too far apart for one segment.
+fn append(log: &Log, batches: &[u8]) -> Result<()> {
+    for batch in Batches::new(batches) {
+        let batch = batch.map_err(failed)?;
+        if batch.header().last_offset() >= log.log_start_offset() {
+            log.append_as_follower(batch.bytes()).map_err(failed)?;
+        }
+    }
+    log.update_high_watermark(log.log_end_offset());
+    Ok(())
+}
+
+/// Commits the log as the bucket has it.
+fn commit(log: &Log, partition: &RestoredPartition) -> Result<()> {
+    if log.log_end_offset() != partition.end_offset {
+        return Err(failed(format!("it ends at {} instead of {}", log.log_end_offset(), partition.end_offset)));
+    }
+    log.update_high_watermark(log.log_end_offset());
+    // The first batch may begin before the log does.
+    log.maybe_increment_log_start_offset(partition.log_start_offset).map(drop).map_err(failed)
+}
+
+/// Ends the open transactions, of which no coordinator knows, adds the corrections, and commits the log.
+fn end(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Result<()> {
+    commit(log, partition)?;
+    let active = log.active_producers();
+    for producer in &partition.producers {
+        let Some(first_offset) = producer.open_since else { continue };
+        let coordinator_epoch = active.iter().find(|it| it.producer_id == producer.id).map_or(0, |it| it.coordinator_epoch.max(0));
+        let (producer_id, producer_epoch, is_aborted) = (producer.id, producer.epoch, producer.is_aborted);
+        let open = OpenTxn { producer_id, producer_epoch, coordinator_epoch, first_offset, is_aborted };
+        log.append_as_follower(&open.marker(log.log_end_offset(), partition.leader_epoch, time_ms).map_err(failed)?).map_err(failed)?;
+    }
+    for corrections in partition.corrections.chunks(CORRECTIONS_IN_BATCH) {
+        let mut batch =
+            BatchBuilder::new(Compression::None).base_offset(log.log_end_offset()).partition_leader_epoch(partition.leader_epoch);
+        for (timestamp, (key, value)) in corrections {
+            batch.append(*timestamp, Some(&key[..]), Some(&value[..]), &[]).map_err(failed)?;
+        }
+        log.append_as_follower(&batch.finish().map_err(failed)?).map_err(failed)?;
+    }
+    log.update_high_watermark(log.log_end_offset());
+    if log.last_stable_offset() < log.log_end_offset() {
+        return Err(failed(format!("the transaction at offset {} has no end", log.last_stable_offset())));
+    }
+    Ok(())
+}

@@ -1,0 +1,227 @@
+//! Finds the topics and partitions that the bucket has and the backup of the metadata lacks.
+//!
+//! More partitions of a known topic come back, because its configs and ACLs are known. A whole topic
+//! comes back only if the user asks: it has neither, and the cluster may have deleted it long ago.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER};
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::{ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
+
+use super::cluster::{self, Backup, brokers_of, is_bookkeeping, target_replicas, topic_configs};
+use super::format::stored;
+use super::store::{Result, Store, failed};
+use super::{logs, partition};
+
+/// A folder with a higher number is not a broker's work.
+const MAX_PARTITIONS: i32 = 1_000_000;
+/// An added topic gets so many replicas, if there are so many brokers.
+const REPLICAS: usize = 3;
+/// Nothing expires before the user has set the real configs.
+const TIERED: [(&str, &str); 4] =
+    [("remote.storage.enable", "true"), ("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+const COMPACTED: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("cleanup.policy", "compact")];
+
+/// A topic that the metadata lacks, or whose segments it does not expect.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct UnknownTopic {
+    pub id: Uuid,
+    /// Only the keys of segments have it.
+    pub name: Option<String>,
+    /// It may have had more.
+    pub partitions: i32,
+    has_segments: bool,
+    has_backup: bool,
+}
+stored!(UnknownTopic: id, name, partitions, has_segments, has_backup);
+
+impl UnknownTopic {
+    /// Returns `tiered`, `backup` or `none`.
+    pub fn source(&self) -> &'static str {
+        match (self.has_segments, self.has_backup) {
+            (true, _) => "tiered",
+            (false, true) => "backup",
+            (false, false) => "none",
+        }
+    }
+}
+
+/// An unknown topic that the user wants back.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AddedTopic {
+    pub id: Uuid,
+    pub name: Option<String>,
+}
+stored!(AddedTopic: id, name);
+
+fn note(traces: &mut BTreeMap<Uuid, UnknownTopic>, id: Uuid, partition: i32) -> Result<&mut UnknownTopic> {
+    if !(0..MAX_PARTITIONS).contains(&partition) {
+        return Err(failed(format!("the bucket has a partition {partition} of the topic with the id {id}; remove its folder")));
+    }
+    let trace = traces.entry(id).or_insert_with(|| UnknownTopic { id, ..UnknownTopic::default() });
+    trace.partitions = trace.partitions.max(partition + 1);
+    Ok(trace)
+}
+
+/// Returns what the bucket shows of the partitions that `is_known` rejects. Its last argument says
+/// whether the trace is a segment.
+pub(super) async fn traces(
+    store: &Store,
+    backup: &Backup,
+    is_known: &(dyn Fn(Uuid, i32, bool) -> bool + Sync),
+) -> Result<BTreeMap<Uuid, UnknownTopic>> {
+    let mut traces = BTreeMap::new();
+    for (name, id, partition) in store.storage.list_folders().await? {
+        if !is_known(id, partition, true) && store.storage.list_partition(&name, id, partition).await?.iter().any(|it| it.is_whole) {
+            let trace = note(&mut traces, id, partition)?;
+            (trace.name, trace.has_segments) = (Some(name), true);
+        }
+    }
+    for (id, partition) in logs::partitions(store).await? {
+        if !is_known(id, partition, false) {
+            note(&mut traces, id, partition)?.has_backup = true;
+        }
+    }
+    for &(id, partition) in backup.positions.keys() {
+        if !is_known(id, partition, false) {
+            note(&mut traces, id, partition)?;
+        }
+    }
+    Ok(traces)
+}
+
+/// Returns the coordinators' topics of the other clusters in the bucket, which each restore leaves behind.
+async fn internal_topics_of_others(store: &Store, cluster_id: &str) -> Result<BTreeSet<Uuid>> {
+    let mut ids = BTreeSet::new();
+    for other in cluster::cluster_ids(store).await?.iter().filter(|other| *other != cluster_id) {
+        // Its key may be retired. Then its topics are merely named too.
+        if let Ok(image) = Backup::load(store, other).await.and_then(|backup| backup.metadata.image()) {
+            ids.extend(image.topics.iter().filter(|topic| topic_name::is_internal(&topic.name)).map(|topic| topic.id));
+        }
+    }
+    Ok(ids)
+}
+
+/// Returns `image` with the partitions that it lacks and with the `added` topics, and the topics that
+/// stay unknown. The backup gets a warning for each change.
+pub(super) async fn complete(
+    store: &Store,
+    backup: &mut Backup,
+    image: MetadataImage,
+    added: &[AddedTopic],
+) -> Result<(MetadataImage, Vec<UnknownTopic>)> {
+    let mut skipped = internal_topics_of_others(store, &backup.cluster_id).await?;
+    skipped.extend(backup.metadata.deleted.iter().map(|topic| topic.id));
+    let is_tiered = |name: &str| partition::is_tiered(name, &topic_configs(&image, name));
+    let is_known = |id: Uuid, partition: i32, is_segment: bool| match image.topics.topic_by_id(id) {
+        Some(topic) => topic.partition(partition).is_some() && (!is_segment || is_tiered(&topic.name)),
+        None => skipped.contains(&id),
+    };
+    let traces = traces(store, backup, &is_known).await?;
+    // A broker that is long gone still names the topics of its time.
+    let recent = backup.positions.values().filter(|(time_ms, _)| *time_ms >= backup.metadata.time_ms);
+    let recent: BTreeSet<Uuid> = recent.map(|(_, position)| position.topic_id).collect();
+    let (mut records, mut unknown) = (Vec::new(), Vec::new());
+    for trace in traces.into_values() {
+        let Some(topic) = image.topics.topic_by_id(trace.id) else {
+            if trace.source() != "none" || recent.contains(&trace.id) {
+                unknown.push(trace);
+            }
+            continue;
+        };
+        let count = topic.partition_count() as i32;
+        let replicas = topic.partitions.values().map(|partition| target_replicas(partition)).cycle();
+        records.extend((count..trace.partitions).zip(replicas).map(|(index, replicas)| partition_record(topic.id, index, replicas)));
+        if trace.partitions > count {
+            backup.warnings.push(format!(
+                "{} has got more than its {count} partitions after the last backup of the metadata; it comes back with the {} that the \
+                 bucket shows, so add any that are missing before clients write",
+                topic.name, trace.partitions
+            ));
+        }
+        if trace.has_segments && !is_tiered(&topic.name) {
+            unknown.push(UnknownTopic { partitions: trace.partitions.max(count), ..trace });
+        }
+    }
+    let (brokers, mut delta) = (Vec::from_iter(brokers_of(&image)), MetadataDelta::new(Arc::new(image)));
+    replay(&mut delta, &records)?;
+    for wanted in added {
+        match unknown.iter().position(|topic| topic.id == wanted.id) {
+            Some(at) => {
+                let records = addition(delta.next(), &unknown.remove(at), wanted, &brokers, &mut backup.warnings)?;
+                replay(&mut delta, &records)?;
+            }
+            // A running cluster has backed it up meanwhile.
+            None if delta.next().topics.topic_by_id(wanted.id).is_some() => {}
+            None => return Err(failed(format!("the bucket has no unknown topic with the id {}; a dry run lists them", wanted.id))),
+        }
+    }
+    Ok((delta.next().clone(), unknown))
+}
+
+fn replay(delta: &mut MetadataDelta, records: &[MetadataRecord]) -> Result<()> {
+    records.iter().try_for_each(|record| delta.replay(record).map_err(failed))
+}
+
+/// Only its replicas count, because a plan gives each partition a new state.
+fn partition_record(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>) -> MetadataRecord {
+    let record =
+        PartitionRecord { topic_id, partition_id, replicas, leader: NO_LEADER, leader_epoch: 0, partition_epoch: 0, ..Default::default() };
+    record.into()
+}
+
+/// Returns the records that make an unknown topic a part of `image`.
+fn addition(
+    image: &MetadataImage,
+    topic: &UnknownTopic,
+    wanted: &AddedTopic,
+    brokers: &[i32],
+    warnings: &mut Vec<String>,
+) -> Result<Vec<MetadataRecord>> {
+    let id = topic.id;
+    let name = match (&topic.name, &wanted.name) {
+        _ if topic.source() == "none" => return Err(failed(format!("the bucket has no records of the topic with the id {id}"))),
+        (Some(name), Some(other)) if name != other => {
+            return Err(failed(format!("the topic with the id {id} must keep its name {name}, which its segments have")));
+        }
+        (Some(name), _) | (None, Some(name)) => name,
+        (None, None) => return Err(failed(format!("the bucket lacks the name of the topic {id}; give it as --add-topic {id}=NAME"))),
+    };
+    topic_name::validate(name).map_err(failed)?;
+    if topic_name::is_internal(name) || is_bookkeeping(name) {
+        return Err(failed(format!("{name} is the name of an internal topic; choose another")));
+    }
+    let mut records = Vec::new();
+    if image.topics.topic_by_id(id).is_none() {
+        if let Some(other) = image.topics.topic(name) {
+            warnings.push(format!("the topic {name} with the id {} gives way to the added one, and stays in the bucket", other.id));
+            records.push(RemoveTopicRecord { topic_id: other.id, ..Default::default() }.into());
+        }
+        records.push(TopicRecord { name: name.clone(), topic_id: id, ..Default::default() }.into());
+        for index in 0..topic.partitions {
+            let replicas = brokers.iter().cycle().skip(index as usize % brokers.len().max(1)).take(brokers.len().min(REPLICAS));
+            records.push(partition_record(id, index, replicas.copied().collect()));
+        }
+    }
+    let configs: &[(&str, &str)] = if topic.has_segments { &TIERED } else { &COMPACTED };
+    for (config, value) in configs {
+        let (resource_type, resource_name) = (ConfigResourceType::Topic.code(), name.clone());
+        let record = ConfigRecord {
+            resource_type,
+            resource_name,
+            name: (*config).to_owned(),
+            value: Some((*value).to_owned()),
+            ..Default::default()
+        };
+        records.push(record.into());
+    }
+    let set: Vec<String> = configs.iter().map(|(config, value)| format!("{config}={value}")).collect();
+    warnings
+        .push(format!("{name} is added with {}; check its configs, ACLs and number of partitions before clients use it", set.join(", ")));
+    Ok(records)
+}

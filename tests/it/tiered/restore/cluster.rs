@@ -1,0 +1,178 @@
+//! A cluster that has lost its disks comes back.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use ottla::client::{ClientError, Producer};
+use serde_json::json;
+
+use super::fixture::{
+    BACKUP, COMPACTED, Clients, await_backup, content, end, lose_disks, new_id, ottla, restore, restore_and_start, send, serve, stated,
+    succeeded, try_restore,
+};
+use crate::broker::{Broker, command, copy_dir, free_address};
+use crate::tiered::fixture::{LATEST_TIERED, Tiered, files, value};
+
+const LOADED: [&str; 3] = ["orders", "payments", "state"];
+
+/// By topic and offset: the records of the transactions whose commit was asked for.
+type Committed = Arc<Mutex<BTreeMap<&'static str, BTreeMap<i64, i64>>>>;
+
+/// Writes transactions over all topics until the cluster is gone, and aborts every third.
+async fn load(producer: Producer, first: i64, committed: Committed) -> Result<(), ClientError> {
+    for round in 0..2_000 {
+        producer.begin_transaction()?;
+        let (commits, mut written) = (round % 3 != 0, Vec::new());
+        for at in 0..8 {
+            let (topic, number) = (LOADED[at as usize % 3], first + round * 8 + at);
+            written.push((topic, send(&producer, topic, number).await?, number));
+        }
+        for (topic, offset, number) in written.into_iter().filter(|_| commits) {
+            committed.lock().expect("a lock").entry(topic).or_default().insert(offset, number);
+        }
+        end(&producer, commits).await?;
+    }
+    Ok(())
+}
+
+fn within(records: &BTreeMap<i64, i64>, offsets: Range<i64>) -> BTreeMap<i64, i64> {
+    records.range(offsets).map(|(offset, number)| (*offset, *number)).collect()
+}
+
+#[test]
+fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
+    let (mut tiered, all) = (Tiered::start(3, &BACKUP), [0, 1, 2, 3]);
+    tiered.create("orders", "1:2:3", &["min.insync.replicas=2"]);
+    tiered.create("payments", "2:3:1", &[]);
+    tiered.create("state", "3:1:2", &COMPACTED);
+    let (clients, committed) = (Clients::of(tiered.bootstrap()), Committed::default());
+    let zombie = clients.producer("zombie");
+    let start = |n: i64| clients.runtime.spawn(load(clients.producer(&format!("writer-{n}")), n * 100_000, Arc::clone(&committed)));
+    let writers = [0, 1].map(start);
+    clients.commit("behind", "orders", 20);
+    clients.commit("ahead", "orders", 1_000_000);
+    await_backup(&tiered, "", |it| LOADED.iter().all(|topic| stated(it, topic).end > 60) && it["groups"][1].is_object());
+    clients.delete_records("payments", 13);
+    assert!(!writers.iter().any(|writer| writer.is_finished()));
+    lose_disks(&mut tiered, &all);
+    writers.iter().for_each(|writer| writer.abort());
+
+    let dry = restore(&tiered, "--dry-run");
+    let report = restore_and_start(&mut tiered, &all);
+    assert_eq!((&report["partitions"], stated(&report, "payments").start), (&dry["partitions"], 13));
+    assert_eq!(report["groups"], json!([{"group": "ahead", "moved": ["orders-0"]}, {"group": "behind", "moved": []}]));
+    let mut expected = LOADED.map(|topic| within(&committed.lock().expect("a lock")[topic], stated(&report, topic)));
+    assert_eq!(LOADED.map(|topic| clients.read(topic, None)), expected);
+    assert!(tiered.partition("orders").expect("restored").leader_epoch > 1_000_000);
+
+    // A producer from before is refused, and its transactional id works for a new one.
+    zombie.begin_transaction().expect("begun");
+    let refusal = format!("{:?}", clients.runtime.block_on(send(&zombie, "orders", 0)));
+    assert!(refusal.contains("InvalidProducerIdMapping"), "{refusal}");
+    let new = clients.write("orders", 500_000..500_025, true);
+    expected[0].extend(new.clone());
+    expected[2].extend(clients.write("state", 500_000..500_003, true));
+    let described = tiered.tool("kafka-transactions describe --transactional-id writer-0");
+    assert!(described.split_whitespace().any(|word| word.parse::<i64>().is_ok_and(|id| id >> 20 == 1 << 20)), "{described}");
+    assert_eq!(clients.read("orders", Some("ahead")), new);
+    assert_eq!(clients.read("orders", Some("behind")), within(&expected[0], 20..i64::MAX));
+
+    // The restored cluster is lost too, and comes back as a single node.
+    await_backup(&tiered, "", |it| ["orders", "state"].iter().all(|topic| stated(it, topic).end > stated(&report, topic).end + 3));
+    lose_disks(&mut tiered, &all);
+    let data = tiered.dir.path().join("single").display().to_string();
+    let second = restore(&tiered, &format!("--data {data}"));
+    assert_eq!(second["oldClusterId"], report["clusterId"]);
+    let node = serve(&tiered, &["--data", &data]);
+    let clients = Clients::of(node.address.to_string());
+    for (topic, records) in LOADED.iter().zip(&expected) {
+        assert_eq!(clients.read(topic, None), within(records, stated(&second, topic)), "{topic}");
+    }
+    let mut unread = within(&new, stated(&second, "orders"));
+    unread.extend(clients.write("orders", 600_000..600_002, true));
+    assert_eq!(clients.read("orders", Some("ahead")), unread);
+}
+
+#[test]
+fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    let clients = Clients::of(tiered.bootstrap());
+    for (topic, commits) in [("aborted", false), ("committed", true)] {
+        tiered.create(topic, "1", &[]);
+        clients.write(topic, 0..15, commits);
+        tiered.await_offset(topic, LATEST_TIERED, 9);
+    }
+    let report =
+        await_backup(&tiered, "", |it| stated(it, "committed").end == 10 && it["tornTransactions"][0]["transactionalId"] == "writer-0");
+    assert_eq!(report["tornTransactions"][0]["cut"], json!([{"partition": "committed-0", "firstOffset": 0}]));
+    lose_disks(&mut tiered, &[1]);
+
+    let (cluster_id, controllers) = (new_id(), [4, 5, 6].map(|id| (id, free_address())));
+    let voters = controllers.map(|(id, address)| format!("{id}@{address}:{}", new_id())).join(",");
+    let servers = controllers.map(|(_, address)| address.to_string()).join(",");
+    let starting = controllers.map(|(id, address)| {
+        let (file, data) = (tiered.properties(id), tiered.data(id));
+        std::fs::copy(tiered.properties(1), &file).expect("copied");
+        let own = format!(
+            "node.id={id} log.dirs={0}/a,{0}/b metadata.log.dir={0}/metadata listeners=PLAINTEXT://{1},CONTROLLER://{address} \
+             controller.quorum.voters= controller.quorum.bootstrap.servers={servers}",
+            data.display(),
+            free_address()
+        );
+        tiered.configure(id, &Vec::from_iter(own.split(' ')));
+        restore(&tiered, &format!("--config {file} --cluster-id {cluster_id} --brokers 4,5,6 --initial-controllers {voters}"));
+        std::thread::spawn(move || Broker::start_command(&mut command(&["--config", &file])))
+    });
+    let nodes = starting.map(|node| node.join().expect("started"));
+    let clients = Clients::of(nodes[0].address.to_string());
+    assert_eq!(clients.read("aborted", None), BTreeMap::new());
+    assert_eq!(clients.read("committed", None), (0..10).map(|number| (number, number)).collect());
+}
+
+#[test]
+fn a_read_only_copy_leaves_the_bucket_alone() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    tiered.create("t", "1", &["retention.ms=9000000000000"]);
+    tiered.produce("t", 0..125);
+    await_backup(&tiered, "", |it| stated(it, "t").end == 120);
+    tiered.take(1).kill();
+    let (before, data) = (content(&tiered.store()), tiered.data(9).display().to_string());
+    succeeded(try_restore(&tiered, &format!("--data {data} --read-only --keep-expired")));
+    let node = serve(&tiered, &["--data", &data]);
+    assert_eq!(Clients::of(node.address.to_string()).read("t", None), (0..120).map(|number| (number, number)).collect());
+    assert!(succeeded(ottla(&format!("configs --describe --topic t --bootstrap-server {}", node.address))).contains(" retention.ms=-1"));
+    node.terminate();
+    assert!(content(&tiered.store()) == before);
+}
+
+#[test]
+fn a_share_group_goes_on_at_the_restored_end() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..25);
+    tiered.tool("kafka-configs --alter --group queue --add-config share.auto.offset.reset=earliest");
+    let consume = |count: usize| format!("kafka-console-share-consumer --topic t --group queue --timeout-ms 60000 --max-messages {count}");
+    tiered.tool(&consume(25));
+    await_backup(&tiered, "", |it| {
+        stated(it, "t").end == 20 && it["groups"] == json!([{"group": "queue", "moved": ["t-0"]}]) && it["warnings"] == json!([])
+    });
+    lose_disks(&mut tiered, &[1]);
+    restore_and_start(&mut tiered, &[1]);
+    tiered.produce("t", 100..101);
+    assert_eq!(tiered.tool(&consume(1)).trim(), value(100));
+}
+
+#[test]
+fn the_first_format_stays_readable_and_a_damaged_version_gives_way_to_the_one_before() {
+    let mut tiered = Tiered::formatted(1, &BACKUP);
+    std::fs::remove_dir_all(tiered.data(1)).expect("removed");
+    copy_dir(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-v1"), &tiered.store());
+    assert_eq!(restore(&tiered, "--dry-run")["warnings"], json!([]));
+    let newest = files(&tiered.store()).into_iter().rfind(|path| path.to_string_lossy().contains("/metadata/")).expect("a backup");
+    std::fs::write(newest, "ottla-backup").expect("written");
+    assert!(restore_and_start(&mut tiered, &[1])["warnings"].to_string().contains("an older version is used"));
+    tiered.assert_has("state", 0..5);
+    assert_eq!(Clients::of(tiered.bootstrap()).read("t", Some("readers")), BTreeMap::from([(3, 3), (4, 4)]));
+}

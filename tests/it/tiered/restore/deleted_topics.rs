@@ -1,0 +1,74 @@
+//! A deleted topic comes back into its running cluster.
+
+use std::collections::BTreeMap;
+
+use ottla::client::admin::NewTopic;
+use ottla::protocol::messages::MetadataRequest;
+
+use super::fixture::{BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, restore, stated, try_restore};
+use crate::tiered::fixture::{EARLIEST, LATEST_TIERED, Tiered, files, wait_until};
+
+#[test]
+fn deleted_topics_come_back_into_the_running_cluster() {
+    let mut tiered = Tiered::start(2, &BACKUP);
+    let clients = Clients::of(tiered.bootstrap());
+    tiered.create("t", "1:2,2:1", &[]);
+    tiered.create("state", "2:1", &COMPACTED);
+    tiered.produce("t", 0..35);
+    let state = clients.write("state", 0..5, true);
+    clients.commit("readers", "t", 28);
+    await_backup(&tiered, "", |it| stated(it, "t").end == 30 && stated(it, "state").end == 6 && it["groups"][0].is_object());
+    clients.delete_records("t", 12);
+    let of_topic = |topic: &str| format!("--topic {topic} --bootstrap-server {}", clients.servers);
+    assert_refused(&try_restore(&tiered, &of_topic("t")), "exists");
+    assert_refused(&try_restore(&tiered, &of_topic("typo")), "no deleted topic typo");
+    let configs = tiered.tool("kafka-configs --describe --topic t");
+    for (topic, offsets) in [("t", 12..30), ("state", 0..6)] {
+        tiered.tool(&format!("kafka-topics --delete --topic {topic}"));
+        for id in [1, 2] {
+            let known = || tiered.node(id).connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
+            wait_until("the broker has heard of the deletion", || known().iter().all(|it| it.name.as_deref() != Some(topic)));
+        }
+        assert_eq!(stated(&await_backup(&tiered, &of_topic(topic), |_| true), topic), offsets);
+        assert!(tiered.partition(topic).is_none(), "a dry run changes nothing");
+        assert_eq!(stated(&restore(&tiered, &of_topic(topic)), topic), offsets);
+        wait_until("both are in sync", || tiered.partition(topic).is_some_and(|it| it.isr_nodes.len() == 2));
+    }
+    assert_eq!(tiered.tool("kafka-configs --describe --topic t"), configs);
+    let group = tiered.tool("kafka-consumer-groups --describe --group readers");
+    assert!(group.lines().any(|line| line.split_whitespace().take(5).eq(["readers", "t", "0", "28", "30"])), "{group}");
+    tiered.produce("t", 30..45);
+    tiered.await_offset("t", LATEST_TIERED, 39);
+    for id in [1, 2] {
+        tiered.take(id).terminate();
+        tiered.start_node(id);
+        assert_eq!((tiered.offset("t", EARLIEST), &clients.read("state", None)), (12, &state));
+        tiered.assert_has("t", 12..45);
+    }
+
+    // After the grace time the backup of a compacted topic goes too.
+    let id = await_backup(&tiered, "", |it| stated(it, "state").end == 6)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+    let folder = tiered.store().join("ottla/backup/logs").join(id);
+    assert!(!files(&folder).is_empty());
+    tiered.tool("kafka-configs --alter --broker-defaults --add-config remote.log.deleted.topic.retention.ms=500");
+    tiered.tool("kafka-topics --delete --topic state");
+    wait_until("the backup is gone", || files(&folder).is_empty());
+}
+
+#[test]
+fn only_who_may_alter_the_cluster_restores_a_topic() {
+    let tiered = Tiered::start(1, &[&BACKUP[..], &[WITH_ACLS[0], "allow.everyone.if.no.acl.found=true"]].concat());
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..15);
+    let id = await_backup(&tiered, "", |it| stated(it, "t").end == 10)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+    tiered.tool("kafka-topics --delete --topic t");
+    let of_topic = format!("--topic t --bootstrap-server {}", tiered.bootstrap());
+    await_backup(&tiered, &of_topic, |_| true);
+    let configs = BTreeMap::from([("ottla.restore".to_owned(), format!("{id} 1000000 1:-5"))]);
+    let (topics, clients) = ([NewTopic { name: "t".to_owned(), configs, ..Default::default() }], Clients::of(tiered.bootstrap()));
+    let create = || format!("{:?}", clients.runtime.block_on(clients.admin().create_topics(&topics, false)));
+    assert!(create().contains("has stopped since it built its logs"));
+    tiered.tool("kafka-acls --add --allow-principal User:* --cluster --operation Create --operation Describe --operation ClusterAction");
+    assert!(create().contains("ClusterAuthorizationFailed"));
+    assert_refused(&try_restore(&tiered, &of_topic), "Alter the cluster");
+}

@@ -1,0 +1,198 @@
+//! Runs `ottla restore`, reads its reports, and has clients for the clusters.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use ottla::client::admin::{IsolationLevel, OffsetSpec};
+use ottla::client::config::{ClientConfig, ClientKind};
+use ottla::client::consumer::{Consumer, OffsetAndMetadata};
+use ottla::client::{Admin, ClientError, Producer, ProducerRecord};
+use ottla::common::random::Random;
+use ottla::common::topic_partition::TopicPartition;
+use ottla::common::uuid::Uuid;
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+use crate::broker::{Broker, command};
+use crate::tiered::fixture::{Tiered, files, value, wait_for, wait_until};
+
+pub(super) const BACKUP: [&str; 4] =
+    ["remote.backup.enable=true", "remote.backup.interval.ms=200", "remote.log.deleted.topic.retention.ms=3600000", PATIENT];
+/// A loaded machine must not cut a last backup short.
+pub(super) const PATIENT: &str = "remote.backup.shutdown.timeout.ms=120000";
+pub(super) const COMPACTED: [&str; 3] = ["remote.storage.enable=false", "local.retention.bytes=-2", "cleanup.policy=compact"];
+pub(super) const WITH_ACLS: [&str; 2] =
+    ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"];
+
+pub(super) fn ottla(line: &str) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_ottla")).args(line.split_whitespace()).output().expect("runs")
+}
+
+pub(super) fn succeeded(output: Output) -> String {
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+pub(super) fn assert_refused(output: &Output, reason: &str) {
+    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(reason), "{reason}: {output:?}");
+}
+
+pub(super) fn try_restore(tiered: &Tiered, options: &str) -> Output {
+    ottla(&format!("restore --from {} --output json {options}", tiered.store().display()))
+}
+
+pub(super) fn restore(tiered: &Tiered, options: &str) -> Value {
+    serde_json::from_str(&succeeded(try_restore(tiered, &format!("--yes {options}")))).expect("JSON")
+}
+
+/// Waits until a dry run says what `holds` waits for.
+pub(super) fn await_backup(tiered: &Tiered, options: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    wait_for("a backup", || serde_json::from_slice(&try_restore(tiered, &format!("--dry-run {options}")).stdout).ok().filter(&holds))
+}
+
+/// Returns the offsets that a report states for partition 0, unless the bucket has only its end so far.
+pub(super) fn stated(report: &Value, topic: &str) -> Range<i64> {
+    let found = report["partitions"].as_array().expect("a list").iter().find(|it| it["topic"] == topic && it["partition"] == 0);
+    let is_only_local = report["notInBucket"]["topics"].as_array().expect("a list").contains(&json!(topic));
+    let found = found.filter(|it| is_only_local || it["source"] != "none");
+    found.map_or(0..0, |it| it["startOffset"].as_i64().expect("a start")..it["endOffset"].as_i64().expect("an end"))
+}
+
+pub(super) fn new_id() -> Uuid {
+    Uuid::random(&mut Random::from_entropy())
+}
+
+pub(super) fn lose_disks(tiered: &mut Tiered, ids: &[usize]) {
+    ids.iter().for_each(|&id| tiered.take(id).kill());
+    ids.iter().for_each(|&id| std::fs::remove_dir_all(tiered.data(id)).expect("removed"));
+}
+
+pub(super) fn restore_and_start(tiered: &mut Tiered, ids: &[usize]) -> Value {
+    let cluster_id = new_id();
+    let of_node = |&id: &usize| restore(tiered, &format!("--config {} --cluster-id {cluster_id}", tiered.properties(id)));
+    let reports: Vec<Value> = ids.iter().map(of_node).collect();
+    assert!(reports.iter().all(|report| *report == reports[0]), "{reports:?}");
+    ids.iter().for_each(|&id| tiered.start_node(id));
+    reports[0].clone()
+}
+
+pub(super) fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    files(dir).into_iter().map(|path| (path.clone(), std::fs::read(path).expect("read"))).collect()
+}
+
+/// Clients that a test calls without being asynchronous itself.
+pub(super) struct Clients {
+    pub(super) runtime: Runtime,
+    pub(super) servers: String,
+}
+
+impl Clients {
+    pub(super) fn of(servers: String) -> Clients {
+        Clients { runtime: Runtime::new().expect("a runtime"), servers }
+    }
+
+    pub(super) fn config(&self, kind: ClientKind, properties: &[(&str, &str)]) -> ClientConfig {
+        let builder = ClientConfig::builder(kind).flag("bootstrap.servers", self.servers.as_str());
+        properties.iter().fold(builder, |builder, (key, value)| builder.property(*key, *value)).build().expect("valid")
+    }
+
+    pub(super) fn admin(&self) -> Admin {
+        self.runtime.block_on(Admin::connect(&self.config(ClientKind::Admin, &[]))).expect("connects")
+    }
+
+    pub(super) fn producer(&self, transactional_id: &str) -> Producer {
+        let config = self.config(ClientKind::Producer, &[("transactional.id", transactional_id), ("transaction.timeout.ms", "600000")]);
+        let producer = self.runtime.block_on(Producer::connect(&config)).expect("connects");
+        self.runtime.block_on(producer.init_transactions()).expect("a producer id");
+        producer
+    }
+
+    /// Writes one transaction, and returns its records by their offsets.
+    pub(super) fn write(&self, topic: &str, numbers: Range<i64>, commits: bool) -> BTreeMap<i64, i64> {
+        let producer = self.producer("writer-0");
+        producer.begin_transaction().expect("begun");
+        let written = numbers.map(|number| (self.runtime.block_on(send(&producer, topic, number)).expect("written"), number)).collect();
+        self.runtime.block_on(end(&producer, commits)).expect("ended");
+        written
+    }
+
+    /// Returns the committed records of partition 0 up to its end, which an open transaction would
+    /// keep out of reach. A group begins at its offset.
+    pub(super) fn read(&self, topic: &str, group: Option<&str>) -> BTreeMap<i64, i64> {
+        let (name, mut numbers) = (TopicPartition::new(topic, 0), BTreeMap::new());
+        let wanted = BTreeMap::from([(name.clone(), OffsetSpec::Latest)]);
+        let ends = self.runtime.block_on(self.admin().list_offsets(&wanted, IsolationLevel::ReadUncommitted));
+        let end = ends[&name].as_ref().expect("an end").offset;
+        let mut properties = vec![("isolation.level", "read_committed"), ("enable.auto.commit", "false")];
+        properties
+            .extend(group.map_or(vec![("auto.offset.reset", "earliest")], |id| vec![("group.id", id), ("auto.offset.reset", "none")]));
+        let consumer = self.runtime.block_on(Consumer::new(&self.config(ClientKind::Consumer, &properties))).expect("connects");
+        let _inside = self.runtime.enter();
+        match group {
+            Some(_) => consumer.subscribe([topic]).expect("a group"),
+            None => consumer.assign([name.clone()]),
+        }
+        wait_until(&format!("{topic} is read up to {end}"), || {
+            for record in &self.runtime.block_on(consumer.poll(Duration::from_millis(100))).expect("records") {
+                numbers
+                    .insert(record.offset, String::from_utf8_lossy(record.value.as_deref().expect("a value")).parse().expect("a number"));
+            }
+            self.runtime.block_on(consumer.position(&name)).is_ok_and(|position| position >= end)
+        });
+        numbers
+    }
+
+    pub(super) fn commit(&self, group: &str, topic: &str, offset: i64) {
+        let offsets = BTreeMap::from([(TopicPartition::new(topic, 0), OffsetAndMetadata::from(offset))]);
+        self.runtime.block_on(self.admin().alter_group_offsets(group, &offsets)).into_values().for_each(|it| it.expect("committed"));
+    }
+
+    pub(super) fn delete_records(&self, topic: &str, offset: i64) {
+        let deleted = self.runtime.block_on(self.admin().delete_records(&BTreeMap::from([(TopicPartition::new(topic, 0), offset)])));
+        assert!(deleted.values().all(Result::is_ok), "{deleted:?}");
+    }
+}
+
+/// Each record has its own key, so compaction removes none.
+pub(super) async fn send(producer: &Producer, topic: &str, number: i64) -> Result<i64, ClientError> {
+    let (key, text) = (number.to_be_bytes(), value(number));
+    let record = ProducerRecord { topic, partition: Some(0), key: Some(&key), value: Some(text.as_bytes()), ..Default::default() };
+    Ok(producer.send(record).await?.wait().await?.offset.expect("an offset"))
+}
+
+pub(super) async fn end(producer: &Producer, commits: bool) -> Result<(), ClientError> {
+    if commits { producer.commit_transaction().await } else { producer.abort_transaction().await }
+}
+
+/// Starts `ottla serve` in its short form on the fixture's bucket.
+pub(super) fn serve(tiered: &Tiered, options: &[&str]) -> Broker {
+    Broker::start_command(command(options).args(["--listen", "127.0.0.1:0", "--remote"]).arg(tiered.store()))
+}
+
+/// Returns a report's line for a partition, or null.
+pub(super) fn row<'a>(report: &'a Value, topic: &str, partition: i32) -> &'a Value {
+    let found = report["partitions"].as_array().expect("a list").iter().find(|it| it["topic"] == topic && it["partition"] == partition);
+    found.unwrap_or(&Value::Null)
+}
+
+/// Returns how many offsets of partition 0 are lost, and whether there may be more.
+pub(super) fn loss(report: &Value, topic: &str) -> (i64, bool) {
+    let row = row(report, topic, 0);
+    (row["lostOffsets"].as_i64().expect("a count"), row["mayHaveLostMore"].as_bool().expect("a flag"))
+}
+
+/// Has the leader of `state` replace all pieces of its backup, as after a compaction. Returns the record
+/// that is written for that.
+pub(super) fn rewrite_backup(tiered: &Tiered, number: i64) -> BTreeMap<i64, i64> {
+    let report = await_backup(tiered, "", |it| stated(it, "state").end > 0);
+    let folder = tiered.store().join(format!("ottla/backup/logs/{}", row(&report, "state", 0)["topicId"].as_str().expect("an id")));
+    let pieces: Vec<PathBuf> = files(&folder).into_iter().filter(|path| path.to_string_lossy().contains("-piece-")).collect();
+    assert!(!pieces.is_empty());
+    pieces.iter().for_each(|path| std::fs::remove_file(path).expect("removed"));
+    let written = Clients::of(tiered.bootstrap()).write("state", number..number + 1, true);
+    await_backup(tiered, "", |it| stated(it, "state").end == stated(&report, "state").end + 2);
+    written
+}

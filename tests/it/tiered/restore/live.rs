@@ -1,0 +1,98 @@
+//! The old cluster goes on replacing its backups while a restore reads them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use ottla_bucket::Memory;
+use ottla_remote::backup::partition::Reading;
+use ottla_remote::backup::plan::{Plan, Request};
+use ottla_remote::backup::{Store, install};
+use ottla_remote::{Layout, RemoteStorage};
+use tokio::runtime::Runtime;
+
+use super::fixture::{BACKUP, COMPACTED, Clients, await_backup, content, new_id, rewrite_backup, stated};
+use crate::tiered::fixture::Tiered;
+
+type Objects = BTreeMap<String, Vec<u8>>;
+
+/// Returns a cluster's bucket at two times. No version of the first backup is left in the second.
+fn two_buckets() -> [Objects; 2] {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    let objects = |tiered: &mut Tiered| {
+        tiered.take(1).terminate();
+        let key = |path: PathBuf| path.strip_prefix(tiered.store()).expect("inside").display().to_string();
+        content(&tiered.store()).into_iter().map(|(path, bytes)| (key(path), bytes)).collect::<Objects>()
+    };
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..25);
+    tiered.create("state", "1", &COMPACTED);
+    Clients::of(tiered.bootstrap()).write("state", 0..70, true);
+    await_backup(&tiered, "", |it| stated(it, "t").end == 20 && stated(it, "state").end == 71);
+    let first = objects(&mut tiered);
+    tiered.start_node(1);
+    tiered.delete_records("t", 10);
+    tiered.await_remote_segments("t", &[10]);
+    rewrite_backup(&tiered, 70);
+    let mut second = objects(&mut tiered);
+    second.retain(|key, _| !first.contains_key(key) || !(key.contains("/metadata/") || key.contains("/positions/")));
+    [first, second]
+}
+
+fn put(memory: &Memory, objects: &Objects) {
+    memory.objects().keys().for_each(|key| drop(memory.remove(key)));
+    objects.iter().for_each(|(key, bytes)| memory.insert(key, bytes.clone().into()));
+}
+
+fn request(reading: Reading) -> Request {
+    let (cluster_id, brokers) = (new_id().to_string(), Some([1, 2].into()));
+    Request { cluster_id, of_cluster: None, brokers, reading, keeps_expired: false, added_topics: Vec::new(), now_ms: 1 }
+}
+
+/// Returns where `state` ends, which the restore has compared with its log.
+async fn install(store: &Store, mut plan: Plan, is_copy: bool) -> i64 {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = |id: i32| {
+        let data = dir.path().join(id.to_string());
+        install::Node { id, is_broker: true, log_dirs: vec![data.clone()], metadata_log_dir: data, quorum: install::Quorum::Static }
+    };
+    install::restore(store, &[node(1), node(2)], &mut plan, &[], is_copy).await.expect("restored");
+    plan.partitions.iter().find(|it| it.topic == "state").expect("planned").end_offset
+}
+
+#[test]
+fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
+    let ([first, second], memory) = (two_buckets(), Memory::new());
+    let store = Store::new(RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new()).expect("a store"));
+    Runtime::new().expect("a runtime").block_on(async {
+        // The bucket changes before each request of a dry run in turn.
+        for at in 0.. {
+            put(&memory, &first);
+            let (mut requests, changing, second) = (0.., memory.clone(), second.clone());
+            memory.set_faults(move |_, _| {
+                if requests.next() == Some(at) {
+                    put(&changing, &second);
+                }
+                None
+            });
+            let fresh = Store::new(RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new()).expect("a store"));
+            let plan = Plan::make(&fresh, &request(Reading::All)).await.unwrap_or_else(|error| panic!("request {at}: {error}"));
+            assert!(plan.warnings.is_empty() && plan.unknown_topics.is_empty(), "request {at}: {:?}", plan.warnings);
+            if memory.objects().keys().eq(first.keys()) {
+                break;
+            }
+        }
+        memory.clear_faults();
+        // It changes between the plan and the download, as while the user is asked.
+        for is_copy in [true, false] {
+            put(&memory, &first);
+            let mut plan = Plan::make(&store, &request(Reading::Least)).await.expect("a plan");
+            put(&memory, &second);
+            if !is_copy {
+                plan = plan.save(&store).await.expect("saved").take_bucket(&store, 1).await.expect("taken");
+                assert!(Plan::load(&store, &plan.cluster_id).await.expect("read") == Some(plan.clone()), "other nodes get the same");
+                assert_eq!(plan.partitions.iter().find(|it| it.topic == "t").expect("planned").log_start_offset, 10);
+            }
+            assert_eq!(install(&store, plan, is_copy).await, 73);
+        }
+    });
+}

@@ -1,0 +1,113 @@
+//! Wrong commands and wrong clusters change nothing.
+
+use super::fixture::{
+    BACKUP, COMPACTED, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore, serve, stated, succeeded,
+    try_restore,
+};
+use crate::tiered::fixture::{Tiered, wait_until};
+
+#[test]
+fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
+    let mut tiered = Tiered::formatted(1, &BACKUP);
+    // The node gives itself an id that `--cluster-id` accepts.
+    std::fs::remove_dir_all(tiered.data(1)).expect("removed");
+    tiered.start_node(1);
+    tiered.create("state", "1", &COMPACTED);
+    let mut written = Clients::of(tiered.bootstrap()).write("state", 0..70, true);
+    await_backup(&tiered, "", |it| stated(it, "state").end == 71);
+    // This record stays in the index, so only the download reads the piece.
+    written.extend(Clients::of(tiered.bootstrap()).write("state", 70..71, true));
+    let report = await_backup(&tiered, "", |it| stated(it, "state").end == 73);
+    tiered.take(1).kill();
+    let (before, id, node) = (content(tiered.dir.path()), new_id(), format!("--config {}", tiered.properties(1)));
+    let (old_id, elsewhere) = (report["oldClusterId"].as_str().expect("an id"), tiered.data(7).display().to_string());
+    for (options, reason) in [
+        (format!("--yes {node} --cluster-id {id}"), "is not empty"),
+        (format!("--yes --data {}", tiered.store().display()), "is not empty"),
+        (format!("--data {elsewhere}"), "--yes"),
+        (format!("--yes --data {elsewhere} --cluster-id {old_id}"), "was used before"),
+        (format!("--yes --data {elsewhere} --of-cluster {id}"), old_id),
+        (format!("--yes --data {elsewhere} --bootstrap-server 127.0.0.1:1"), "--topic"),
+        ("--yes".to_owned(), "say what to restore"),
+    ] {
+        assert_refused(&try_restore(&tiered, &options), reason);
+    }
+    restore(&tiered, &format!("--dry-run --data {elsewhere}"));
+    assert!(content(tiered.dir.path()) == before);
+    std::fs::remove_dir_all(tiered.data(1)).expect("removed");
+    assert_refused(&try_restore(&tiered, &format!("--yes {node}")), "--cluster-id");
+    assert_refused(&try_restore(&tiered, &format!("--yes {node} --cluster-id {id} --brokers 2")), "node 1 is a broker");
+
+    // A damaged piece stops the restore after it has formatted the directory.
+    let pieces: Vec<_> = before.iter().filter(|(path, _)| path.to_string_lossy().contains("-piece-")).collect();
+    pieces.iter().for_each(|(path, bytes)| std::fs::write(path, &bytes[1..]).expect("written"));
+    let whole = format!("{node} --cluster-id {id}");
+    for options in ["--dry-run", "--yes", "--dry-run"] {
+        assert_refused(&try_restore(&tiered, &format!("{options} {whole}")), "is damaged");
+    }
+    assert_refused(&ottla(&format!("serve {node}")), "has not finished");
+    pieces.iter().for_each(|(path, bytes)| std::fs::write(path, bytes).expect("written"));
+    assert_refused(&try_restore(&tiered, &format!("--yes {node} --cluster-id {}", new_id())), &format!("--cluster-id {id}"));
+    restore(&tiered, &whole);
+    tiered.start_node(1);
+    assert_eq!(Clients::of(tiered.bootstrap()).read("state", None), written);
+
+    // The same command would now undo what the cluster has done since.
+    tiered.create("later", "1", &COMPACTED[..2]);
+    tiered.produce("later", 0..1);
+    await_backup(&tiered, "", |it| stated(it, "later").end == 1);
+    lose_disks(&mut tiered, &[1]);
+    assert_refused(&try_restore(&tiered, &whole), "has run since");
+}
+
+#[test]
+fn neither_the_old_cluster_nor_an_empty_one_changes_the_bucket() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..25);
+    await_backup(&tiered, "", |it| stated(it, "t").end == 20);
+    tiered.take(1).kill();
+
+    // The empty cluster even has the same id, as with an image that formats at each start.
+    let (before, aside) = (content(&tiered.store()), tiered.data(8));
+    std::fs::rename(tiered.data(1), &aside).expect("moved");
+    let old_id = restore(&tiered, "--dry-run")["oldClusterId"].as_str().expect("an id").to_owned();
+    succeeded(ottla(&format!("storage format --config {} --cluster-id {old_id}", tiered.properties(1))));
+    let is_refused = |tiered: &Tiered| {
+        let health = String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).into_owned();
+        health.lines().any(|line| line.contains("cannot back up") && line.contains("remote.log.storage.takeover"))
+    };
+    tiered.start_node(1);
+    wait_until("the empty cluster is refused", || is_refused(&tiered));
+    lose_disks(&mut tiered, &[1]);
+    assert!(content(&tiered.store()) == before);
+
+    std::fs::rename(aside, tiered.data(1)).expect("moved");
+    tiered.start_node(1);
+    let data = tiered.data(9).display().to_string();
+    restore(&tiered, &format!("--data {data} --nodes 2"));
+    Clients::of(tiered.bootstrap()).delete_records("t", 25);
+    wait_until("the old cluster is refused", || is_refused(&tiered));
+    let nodes = serve(&tiered, &["--data", &data, "--nodes", "2"]);
+    assert_eq!(Clients::of(nodes.address.to_string()).read("t", None).len(), 20);
+    nodes.terminate();
+    assert_eq!(tiered.remote_segments("t"), [0, 10]);
+}
+
+#[test]
+fn a_node_that_is_formatted_with_the_restored_id_keeps_off_the_backup() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..15);
+    let report = await_backup(&tiered, "", |it| stated(it, "t").end == 10);
+    lose_disks(&mut tiered, &[1]);
+    let id = new_id();
+    restore(&tiered, &format!("--data {} --cluster-id {id}", tiered.data(9).display()));
+    succeeded(ottla(&format!("storage format --config {} --cluster-id {id}", tiered.properties(1))));
+    tiered.start_node(1);
+    wait_until("it is refused", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("but not its past"));
+    tiered.take(1).kill();
+    for cluster in [id.to_string().as_str(), report["oldClusterId"].as_str().expect("an id")] {
+        assert_eq!(stated(&restore(&tiered, &format!("--dry-run --of-cluster {cluster}")), "t"), 0..10);
+    }
+}

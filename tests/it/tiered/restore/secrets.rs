@@ -1,0 +1,91 @@
+//! Secrets are in the bucket only with a key.
+
+use std::collections::BTreeMap;
+
+use ottla::client::config::ClientKind;
+use ottla::client::{Producer, ProducerRecord};
+use serde_json::{Value, json};
+
+use super::fixture::{
+    BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, content, lose_disks, restore_and_start, stated, try_restore,
+};
+use crate::tiered::fixture::{EARLIEST, Tiered};
+
+fn backup_mentions(tiered: &Tiered, text: &str) -> bool {
+    content(&tiered.store()).values().any(|bytes| String::from_utf8_lossy(bytes).contains(text))
+}
+
+/// Restores a node with all kinds of metadata. Returns the report, and whether the bucket shows the
+/// name of a principal in an ACL.
+fn restore_metadata(tiered: &mut Tiered) -> (Value, bool) {
+    let described = |tiered: &Tiered| {
+        ["kafka-acls --list", "kafka-configs --describe --topic local", "kafka-configs --describe --client app"]
+            .map(|line| tiered.tool(line))
+    };
+    tiered.tool("kafka-acls --add --allow-principal User:bernadette --operation Read --topic local");
+    tiered.tool("kafka-configs --alter --client app --add-config producer_byte_rate=12345");
+    tiered.tool("kafka-configs --alter --user alice --add-config SCRAM-SHA-256=[password=wonderland]");
+    tiered.tool("kafka-configs --alter --broker 1 --add-config listener.name.plaintext.ssl.key.password=open-sesame");
+    tiered.create("connect-configs", "1", &COMPACTED);
+    Clients::of(tiered.bootstrap()).write("connect-configs", 777..778, true);
+    tiered.create("local", "1", &COMPACTED[..2]);
+    tiered.produce("local", 0..3);
+    let before = described(tiered);
+    let has_all = |it: &Value| {
+        stated(it, "local").end == 3 && (stated(it, "connect-configs") == (0..2) || it["notInBucket"]["secrets"][0].is_string())
+    };
+    await_backup(tiered, &format!("--config {}", tiered.properties(1)), has_all);
+    lose_disks(tiered, &[1]);
+    assert!(!["alice\u{1}", "open-sesame", "0000777"].iter().any(|secret| backup_mentions(tiered, secret)));
+    let is_plain = backup_mentions(tiered, "bernadette");
+    let report = restore_and_start(tiered, &[1]);
+    assert_eq!(described(tiered), before);
+    assert_eq!((&report["notInBucket"]["topics"], tiered.offset("local", EARLIEST)), (&json!(["local"]), 3));
+    (report, is_plain)
+}
+
+#[test]
+fn without_a_key_secrets_stay_out_of_the_bucket_and_are_named() {
+    let (report, is_plain) = restore_metadata(&mut Tiered::start(1, &[&BACKUP[..], &WITH_ACLS[..]].concat()));
+    let secrets =
+        ["the dynamic config listener.name.plaintext.ssl.key.password", "the password of the user alice", "the records of connect-configs"];
+    assert_eq!((&report["notInBucket"]["secrets"], is_plain), (&json!(secrets), true));
+}
+
+#[test]
+fn with_a_key_all_is_encrypted_and_comes_back() {
+    let file = |half: &str| format!("key.pairs.k.{half}.key.file={}/tests/golden/aiven/{half}.pem", env!("CARGO_MANIFEST_DIR"));
+    let keys =
+        ["enabled=true", "key.pair.id=k", "key.pairs=k", &file("public"), &file("private")].map(|it| format!("rsm.config.encryption.{it}"));
+    let mut tiered = Tiered::start(1, &keys.iter().map(String::as_str).chain(BACKUP).chain(WITH_ACLS).collect::<Vec<_>>());
+    let (report, is_plain) = restore_metadata(&mut tiered);
+    assert_eq!((&report["notInBucket"]["secrets"], is_plain), (&json!([]), false));
+    assert!(tiered.tool("kafka-configs --describe --user alice").contains("SCRAM-SHA-256"));
+    assert_eq!(Clients::of(tiered.bootstrap()).read("connect-configs", None), BTreeMap::from([(0, 777)]));
+    tiered.take(1).kill();
+    assert_refused(&try_restore(&tiered, "--dry-run"), "is encrypted");
+}
+
+#[test]
+fn workers_of_any_group_keep_their_passwords_out() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    let records = [
+        ("etl-offsets", r#"["db",{"table":"t"}]"#, "{}"),
+        ("etl-status", "status-connector-db", "{}"),
+        ("etl-configs", "connector-db", r#"{"properties":{"password":"open-sesame"}}"#),
+        ("sensor-offsets", "a", "1"),
+        ("sensor-configs", "a", "1"),
+    ];
+    let clients = Clients::of(tiered.bootstrap());
+    let producer = clients.runtime.block_on(Producer::connect(&clients.config(ClientKind::Producer, &[]))).expect("connects");
+    for (topic, key, value) in records {
+        tiered.create(topic, "1", &COMPACTED);
+        let record = ProducerRecord { topic, key: Some(key.as_bytes()), value: Some(value.as_bytes()), ..Default::default() };
+        clients.runtime.block_on(async { producer.send(record).await.expect("sent").wait().await.expect("written") });
+    }
+    let report =
+        await_backup(&tiered, "", |it| ["etl-offsets", "sensor-offsets", "sensor-configs"].iter().all(|topic| stated(it, topic) == (0..1)));
+    assert_eq!(report["notInBucket"]["secrets"], json!(["the records of etl-configs"]));
+    tiered.take(1).kill();
+    assert!(!backup_mentions(&tiered, "open-sesame"));
+}

@@ -1,0 +1,114 @@
+//! Topics and partitions that have come after the last backup of the metadata.
+
+use serde_json::json;
+
+use super::fixture::{
+    BACKUP, COMPACTED, Clients, assert_refused, await_backup, lose_disks, new_id, restore, restore_and_start, row, stated, try_restore,
+};
+use crate::broker::{batch, copy_dir, values};
+use crate::tiered::fixture::{Tiered, value, wait_for, wait_until};
+
+fn grow(tiered: &Tiered) {
+    tiered.tool("kafka-topics --alter --topic t --partitions 2");
+    let mut broker = tiered.node(1).connect();
+    wait_until("the new partition takes records", || broker.produce("t", 1, batch(&[&value(0)]), -1).error_code == 0);
+    (1..15).for_each(|number| assert_eq!(broker.produce("t", 1, batch(&[&value(number)]), -1).error_code, 0));
+    await_backup(tiered, "", |it| row(it, "t", 1)["source"] == "tiered" && row(it, "t", 1)["lostOffsets"] == 5);
+}
+
+fn assert_has_grown(tiered: &Tiered) {
+    let second = || values(&tiered.node(1).connect().fetch("t", 1, 0)).first().cloned();
+    assert_eq!(wait_for("a record of the second partition", second), (0, value(0)));
+}
+
+/// Starts a node with the topic `t`. Returns a function that sets the stopped node's backup of the
+/// metadata back to now.
+fn start() -> (Tiered, impl Fn()) {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    tiered.create("t", "1", &[]);
+    tiered.create("plain", "1", &COMPACTED[..2]);
+    let report = await_backup(&tiered, "", |it| row(it, "plain", 0).is_object());
+    tiered.take(1).kill();
+    let folder = tiered.store().join(format!("ottla/backup/clusters/{}/metadata", report["oldClusterId"].as_str().expect("an id")));
+    let saved = tiered.data(8);
+    copy_dir(&folder, &saved);
+    tiered.start_node(1);
+    let set_back = move || {
+        std::fs::remove_dir_all(&folder).expect("removed");
+        copy_dir(&saved, &folder);
+    };
+    (tiered, set_back)
+}
+
+#[test]
+fn late_partitions_come_back_and_late_topics_are_named_until_they_are_added() {
+    let (mut tiered, set_back) = start();
+    grow(&tiered);
+    tiered.create("late", "1", &[]);
+    tiered.alter("plain", "remote.storage.enable=true");
+    ["late", "plain"].iter().for_each(|topic| tiered.produce(topic, 0..15));
+    tiered.create("state", "1", &COMPACTED);
+    let state = Clients::of(tiered.bootstrap()).write("state", 0..5, true);
+    let whole = await_backup(&tiered, "", |it| ["late", "plain", "state"].map(|topic| stated(it, topic).end) == [10, 10, 6]);
+    assert_eq!(whole["unknownTopics"], json!([]));
+    lose_disks(&mut tiered, &[1]);
+    set_back();
+
+    let [late, plain, table] = ["late", "plain", "state"].map(|topic| row(&whole, topic, 0)["topicId"].as_str().expect("an id").to_owned());
+    let report = restore(&tiered, "--dry-run");
+    assert_eq!(row(&report, "t", 1)["endOffset"], 10);
+    for (name, id, source) in [(Some("late"), &late, "tiered"), (Some("plain"), &plain, "tiered"), (None, &table, "backup")] {
+        let expected = json!({"topic": name, "topicId": id, "partitions": 1, "source": source});
+        assert!(report["unknownTopics"].as_array().expect("a list").contains(&expected), "{report}");
+    }
+    for (added, reason) in
+        [(table.clone(), "=NAME"), (format!("{late}=other"), "must keep its name"), (new_id().to_string(), "no unknown topic")]
+    {
+        assert_refused(&try_restore(&tiered, &format!("--dry-run --add-topic {added}")), reason);
+    }
+    let added = format!("--add-topic {late} --add-topic {plain} --add-topic {table}=state");
+    restore(&tiered, &format!("--config {} --cluster-id {} {added}", tiered.properties(1), new_id()));
+    tiered.start_node(1);
+    assert_has_grown(&tiered);
+    ["late", "plain"].iter().for_each(|topic| tiered.assert_has(topic, 0..10));
+    assert_eq!(Clients::of(tiered.bootstrap()).read("state", None), state);
+}
+
+#[test]
+fn a_restored_cluster_leaves_an_unknown_topic_in_the_bucket() {
+    let (mut tiered, set_back) = start();
+    tiered.create("late", "1", &[]);
+    tiered.produce("late", 0..15);
+    await_backup(&tiered, "", |it| stated(it, "late").end == 10);
+    lose_disks(&mut tiered, &[1]);
+    set_back();
+    let objects = tiered.objects("late");
+    tiered.configure(1, &["remote.log.deleted.topic.retention.ms=0", "remote.log.sweep.interval.ms=200"]);
+    let unknown = restore_and_start(&mut tiered, &[1])["unknownTopics"].clone();
+    assert_eq!(unknown[0]["topic"], "late");
+
+    // Not even a new topic of its name takes it along.
+    tiered.fill("late", "1");
+    tiered.tool("kafka-topics --delete --topic late");
+    tiered.await_log(1, "deleted the remote segments of the deleted topic late");
+    assert_eq!(tiered.objects("late"), objects);
+    await_backup(&tiered, "", |it| it["unknownTopics"] == unknown);
+}
+
+#[test]
+fn a_deleted_topic_comes_back_with_its_late_partitions() {
+    let (mut tiered, set_back) = start();
+    grow(&tiered);
+    tiered.take(1).kill();
+    set_back();
+    tiered.configure(1, &["remote.backup.enable=false"]);
+    tiered.start_node(1);
+    tiered.tool("kafka-topics --delete --topic t");
+    tiered.take(1).terminate();
+    tiered.configure(1, &BACKUP);
+    tiered.start_node(1);
+    let of_topic = format!("--topic t --bootstrap-server {}", tiered.bootstrap());
+    await_backup(&tiered, &of_topic, |_| true);
+    assert_eq!(row(&restore(&tiered, &of_topic), "t", 1)["endOffset"], 10);
+    assert_has_grown(&tiered);
+}
