@@ -1,6 +1,7 @@
 //! Holds configs against the [topic policy](super::topic_policy). It judges the values that topics
 //! end up with, so a deleted config or a lower default of the brokers counts like a lower value.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_remote::records::is_own_topic;
@@ -14,8 +15,17 @@ use crate::metadata::record::{MetadataRecord, VersionedRecord};
 use crate::metadata::schema::EffectiveConfig;
 
 type Configs = BTreeMap<String, String>;
-/// The new configs of a request's earlier resources, which the image does not have yet.
-type Accepted = BTreeMap<ConfigResource, Configs>;
+
+/// What the policy remembers during one request.
+#[derive(Default)]
+pub(super) struct Accepted {
+    /// The new configs of the earlier resources, which the image does not have yet.
+    configs: BTreeMap<ConfigResource, Configs>,
+    /// The brokers that have configs in the image. Finding them walks the configs of all topics.
+    brokers: OnceCell<Vec<ConfigResource>>,
+}
+
+static NONE: Configs = Configs::new();
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
@@ -30,33 +40,12 @@ enum Risk {
 }
 
 impl Controller {
-    /// Applies `log.remote.storage.enable`. The topic gets the config itself, because Apache Kafka has
-    /// no default for it, and because a later change of the default must not delete remote records.
-    pub(super) fn maybe_tier_new_topic(&self, topic: &str, configs: &mut Configs) {
-        let (broker, cluster) =
-            (self.configs_of(&ConfigResource::broker(self.node_id)), self.configs_of(&ConfigResource::broker_default()));
-        if self.topic_policy.tiers_new_topics([broker, cluster]) && !topic.starts_with("__") && !configs.contains_key(TIERED) {
-            let policy = self.schema.effective_topic_value(CLEANUP_POLICY, configs, broker, cluster).unwrap_or_default();
-            if !policy.contains("compact") {
-                configs.insert(TIERED.to_owned(), "true".to_owned());
-                // The client has not asked for tiering, so the brokers' local retention must not make
-                // its shorter retention invalid.
-                for (whole, local) in [("retention.ms", "local.retention.ms"), ("retention.bytes", "local.retention.bytes")] {
-                    let limit = |name: &str| self.schema.effective_topic_value(name, configs, broker, cluster)?.trim().parse::<i64>().ok();
-                    if limit(whole).zip(limit(local)).is_some_and(|(whole, local)| whole >= 0 && (local == -1 || local > whole)) {
-                        configs.entry(local.to_owned()).or_insert_with(|| "-2".to_owned());
-                    }
-                }
-            }
-        }
-    }
-
-    pub(super) fn check_policy_of_new_configs(&self, topic: &str, configs: &Configs) -> Result<(), ApiError> {
-        if !self.topic_policy.has_rules_for_configs() {
+    pub(super) fn check_policy_of_new_configs(&self, topic: &str, configs: &Configs, accepted: &Accepted) -> Result<(), ApiError> {
+        if !self.topic_policy.has_min_isr() {
             return Ok(());
         }
         let cluster = self.configs_of(&ConfigResource::broker_default());
-        self.distinct_broker_configs(&Accepted::new()).into_iter().try_for_each(|broker| {
+        self.distinct_broker_configs(accepted).into_iter().try_for_each(|broker| {
             let min_isr = self.schema.effective_topic_value(MIN_ISR, configs, broker, cluster);
             self.topic_policy.check_min_isr(topic, replicas(min_isr.as_deref().unwrap_or_default()))
         })
@@ -82,45 +71,38 @@ impl Controller {
             };
         }
         self.check_policy_of_change(resource, &after, accepted)?;
-        accepted.insert(resource.clone(), after);
+        accepted.configs.insert(resource.clone(), after);
         Ok(())
     }
 
     fn accepted_configs<'a>(&'a self, accepted: &'a Accepted, resource: &ConfigResource) -> &'a Configs {
-        accepted.get(resource).unwrap_or_else(|| self.configs_of(resource))
+        accepted.configs.get(resource).unwrap_or_else(|| self.configs_of(resource))
     }
 
     fn check_policy_of_change(&self, resource: &ConfigResource, after: &Configs, accepted: &Accepted) -> Result<(), ApiError> {
-        let none = &Configs::new();
+        let none = &NONE;
         let before = self.configs_of(resource);
         let cluster = self.accepted_configs(accepted, &ConfigResource::broker_default());
-        // The configs of an unregistered broker stay, and apply again when it comes back.
-        let resources = self.image.configs.iter().map(|(resource, _)| resource).chain(accepted.keys());
-        let of_brokers = resources.filter(|it| it.type_ == ConfigResourceType::Broker && !it.name.is_empty());
-        let mut brokers = self.distinct_broker_configs(accepted);
-        brokers.extend(of_brokers.map(|it| self.accepted_configs(accepted, it)));
-        // A new broker has no configs of its own.
-        brokers.insert(none);
-        let mut brokers = brokers.into_iter();
+        let brokers = || self.distinct_broker_configs(accepted).into_iter();
         match resource.type_ {
-            ConfigResourceType::Topic => brokers
+            ConfigResourceType::Topic => brokers()
                 .flat_map(|broker| self.risks([before, broker, cluster], [after, broker, cluster]))
                 .try_for_each(|(_, risk)| self.check_risk(&resource.name, &risk)),
             ConfigResourceType::Broker if resource.name.is_empty() => {
-                brokers.try_for_each(|broker| self.check_defaults(accepted, self.risks([none, broker, before], [none, broker, after])))
+                brokers().try_for_each(|broker| self.check_defaults(accepted, self.risks([none, broker, before], [none, broker, after])))
             }
             ConfigResourceType::Broker => self.check_defaults(accepted, self.risks([none, before, cluster], [none, after, cluster])),
             _ => Ok(()),
         }
     }
 
-    /// Returns the brokers' own dynamic configs. A topic may move to any broker.
+    /// Returns the own dynamic configs of each broker to which a topic may move. A new broker has
+    /// none, and those of an unregistered one apply again when it comes back.
     fn distinct_broker_configs<'a>(&'a self, accepted: &'a Accepted) -> BTreeSet<&'a Configs> {
-        let mut distinct = BTreeSet::new();
-        distinct.extend(self.image.cluster.brokers.keys().map(|&id| self.accepted_configs(accepted, &ConfigResource::broker(id))));
-        if distinct.is_empty() {
-            distinct.insert(self.accepted_configs(accepted, &ConfigResource::broker(self.node_id)));
-        }
+        let is_broker = |it: &&ConfigResource| it.type_ == ConfigResourceType::Broker && !it.name.is_empty();
+        let stored = accepted.brokers.get_or_init(|| self.image.configs.iter().map(|it| it.0).filter(is_broker).cloned().collect());
+        let mut distinct = BTreeSet::from([&NONE]);
+        distinct.extend(stored.iter().chain(accepted.configs.keys().filter(is_broker)).map(|it| self.accepted_configs(accepted, it)));
         distinct
     }
 

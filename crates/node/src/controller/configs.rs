@@ -9,6 +9,7 @@ use ottla_wire::internal::{Collect, validation_configs};
 
 use super::api_error::{ApiError, error_of};
 use super::brokers::MIN_ISR;
+use super::config_policy::Accepted;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 use crate::common::topic_name;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
@@ -137,7 +138,7 @@ impl Controller {
                 wanted.push((key, resource));
             }
         }
-        let (mut records, mut accepted) = (Vec::new(), BTreeMap::new());
+        let (mut records, mut accepted) = (Vec::new(), Accepted::default());
         for (resource, wanted) in wanted {
             let changed = change(self, &resource, wanted).and_then(|changed| {
                 if records.len() + changed.len() > MAX_RECORDS_PER_OPERATION {

@@ -34,6 +34,7 @@ mod restored_topic;
 pub(crate) mod schema_validation;
 pub mod scram;
 pub mod sessions;
+mod tiering_default;
 pub mod tokens;
 pub(crate) mod topic_policy;
 pub mod topics;

@@ -101,6 +101,10 @@ impl TopicPolicy {
         }
     }
 
+    pub(super) fn has_min_isr(&self) -> bool {
+        self.min_isr.is_some()
+    }
+
     pub(super) fn has_rules_for_configs(&self) -> bool {
         self.min_isr.is_some() || self.protected.is_some() || self.can_tier
     }

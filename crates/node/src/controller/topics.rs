@@ -9,6 +9,7 @@ use ottla_remote::backup::topic::Commit;
 use ottla_wire::internal::Collect;
 
 use super::api_error::{ApiError, error_of};
+use super::config_policy::Accepted;
 use super::placement::{UsableBroker, place};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, apply_quota};
 use crate::common::topic_name;
@@ -60,7 +61,7 @@ impl Controller {
         let mut records = Vec::new();
         let too_many = self.planned_partitions(&wanted) > MAX_PARTITIONS_PER_REQUEST;
         let mut topics: Vec<CreatableTopicResult> = Vec::with_capacity(request.topics.len());
-        let mut shown = ShownConfigs::default();
+        let (mut shown, accepted) = (ShownConfigs::default(), Accepted::default());
         // Differs: Kafka compares a name only with existing topics, so one request can create two
         // topics whose names collide.
         let mut created_names: BTreeMap<String, &str> = BTreeMap::new();
@@ -69,9 +70,9 @@ impl Controller {
             let created = match created_names.get(&normalized) {
                 _ if too_many => Err(ApiError::new(ErrorCode::PolicyViolation, "Excessively large number of partitions per request.")),
                 Some(colliding) => Err(collision(&topic.name, colliding)),
-                None => {
-                    self.check_case(&topic.name, &created_names).and_then(|()| self.create_topic(topic, quota, &mut records, &mut shown))
-                }
+                None => self
+                    .check_case(&topic.name, &created_names)
+                    .and_then(|()| self.create_topic(topic, quota, &mut records, &mut shown, &accepted)),
             };
             if created.is_ok() {
                 created_names.insert(normalized, &topic.name);
@@ -143,6 +144,7 @@ impl Controller {
         quota: &mut dyn FnMut(usize) -> bool,
         records: &mut Vec<VersionedRecord>,
         shown: &mut ShownConfigs,
+        accepted: &Accepted,
     ) -> Result<CreatableTopicResult, ApiError> {
         if self.image.topics.topic(&topic.name).is_some() {
             let text = format!("Topic '{}' already exists.", topic.name);
@@ -174,7 +176,7 @@ impl Controller {
         self.topic_policy.check_name(&topic.name)?;
         self.topic_policy.check_partitions(&topic.name, partitions.len())?;
         self.topic_policy.check_replicas(&topic.name, partitions.first().map_or(0, |partition| partition.replicas.len()))?;
-        self.check_policy_of_new_configs(&topic.name, &configs)?;
+        self.check_policy_of_new_configs(&topic.name, &configs, accepted)?;
         apply_quota(quota, partitions.len())?;
 
         let topic_id = old_id.unwrap_or_else(|| Uuid::random(&mut self.random));

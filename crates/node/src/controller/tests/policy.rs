@@ -147,3 +147,16 @@ fn a_protected_topic_keeps_its_retention_on_brokers_that_join_later() {
         assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "segment.ms", "5"), REFUSED);
     }
 }
+
+#[test]
+fn a_new_topic_needs_its_replicas_in_sync_on_brokers_that_join_later() {
+    for (default, of_unregistered, wanted) in [("1", "2", REFUSED), ("2", "1", REFUSED), ("2", "2", ErrorCode::None)] {
+        let mut cluster = Cluster::new(&[1, 2, 3]);
+        restart_with(&mut cluster, &[("topic.policy.min.insync.replicas", "2"), (brokers::MIN_ISR, default)]);
+        for (id, value) in [(1, "2"), (2, "2"), (3, of_unregistered)] {
+            assert_eq!(replace(&mut cluster, ConfigResource::broker(id), brokers::MIN_ISR, value), ErrorCode::None);
+        }
+        Arc::make_mut(&mut cluster.controller.image).cluster.brokers.remove(&3);
+        assert_eq!(cluster.create_one(topic("a", 1, 2)).0, wanted);
+    }
+}

@@ -1,0 +1,31 @@
+//! Makes new topics tiered where `log.remote.storage.enable` asks for it.
+
+use std::collections::BTreeMap;
+
+use super::Controller;
+use crate::metadata::image::ConfigResource;
+
+const TIERED: &str = "remote.storage.enable";
+
+impl Controller {
+    /// The topic gets the config itself, because Apache Kafka has no default for it, and because a
+    /// later change of the default must not delete remote records.
+    pub(super) fn maybe_tier_new_topic(&self, topic: &str, configs: &mut BTreeMap<String, String>) {
+        let (broker, cluster) =
+            (self.configs_of(&ConfigResource::broker(self.node_id)), self.configs_of(&ConfigResource::broker_default()));
+        if self.topic_policy.tiers_new_topics([broker, cluster]) && !topic.starts_with("__") && !configs.contains_key(TIERED) {
+            let policy = self.schema.effective_topic_value("cleanup.policy", configs, broker, cluster).unwrap_or_default();
+            if !policy.contains("compact") {
+                configs.insert(TIERED.to_owned(), "true".to_owned());
+                // The client has not asked for tiering, so the brokers' local retention must not make
+                // its shorter retention invalid.
+                for (whole, local) in [("retention.ms", "local.retention.ms"), ("retention.bytes", "local.retention.bytes")] {
+                    let limit = |name: &str| self.schema.effective_topic_value(name, configs, broker, cluster)?.trim().parse::<i64>().ok();
+                    if limit(whole).zip(limit(local)).is_some_and(|(whole, local)| whole >= 0 && (local == -1 || local > whole)) {
+                        configs.entry(local.to_owned()).or_insert_with(|| "-2".to_owned());
+                    }
+                }
+            }
+        }
+    }
+}
