@@ -115,14 +115,18 @@ fn with_provider(storage: &str) -> std::process::Command {
 async fn a_default_behind_a_lost_reference_deletes_nothing() {
     let (_keep, dir) = data_dir();
     let data = format!("--data={}", dir.display());
-    let broker = Broker::start_command(with_provider(&data).env("KEEP", "31536000000").env("KEEP_BY", "compact"));
-    let defaults = "log.retention.ms=${env:KEEP},log.cleaner.min.compaction.lag.ms=${env:KEEP},log.cleanup.policy=${env:KEEP_BY}";
+    let broker =
+        Broker::start_command(with_provider(&data).envs([("KEEP", "31536000000"), ("KEEP_BY", "compact"), ("KEEP_FROM", "LogAppendTime")]));
+    let defaults = "log.retention.ms=${env:KEEP},log.cleaner.min.compaction.lag.ms=${env:KEEP},log.cleanup.policy=${env:KEEP_BY},\
+        log.message.timestamp.type=${env:KEEP_FROM}";
     done(at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{defaults}"))).await;
     broker.connect().create_topic("kept", 1);
     broker.kill();
     let broker = Broker::start_command(&mut with_provider(&data));
     let described = done(at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
-    for config in [" retention.ms=-1 ", " cleanup.policy= ", " min.compaction.lag.ms=9223372036854775807 "] {
+    for config in
+        [" retention.ms=-1 ", " cleanup.policy= ", " min.compaction.lag.ms=9223372036854775807 ", " message.timestamp.type=LogAppendTime "]
+    {
         assert!(described.contains(config), "{config}: {described}");
     }
 }
