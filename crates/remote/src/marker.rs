@@ -120,8 +120,8 @@ impl Note {
     }
 
     /// Says where the cluster's brokers run, with one word for each.
-    pub fn addresses(addresses: &[String]) -> Note {
-        Note { key: "broker addresses".to_owned(), value: Some(addresses.join(" ")) }
+    pub fn places(places: &[String]) -> Note {
+        Note { key: "broker places".to_owned(), value: Some(places.join(" ")) }
     }
 
     /// Begins the grace time of a deleted topic, or forgets the topic.
@@ -142,7 +142,7 @@ pub struct Notes {
     tokens: BTreeMap<String, Uuid>,
     last_token: Uuid,
     pub store_id: Option<Uuid>,
-    pub addresses: Vec<String>,
+    pub places: Vec<String>,
     pub deleted_topics: BTreeMap<Uuid, DeletedTopic>,
 }
 
@@ -168,8 +168,8 @@ impl Notes {
                 self.last_token = token;
             }
             (Some(("store", _)), _) => self.store_id = self.store_id.or(id),
-            (Some(("broker", "addresses")), _) => {
-                self.addresses = note.value.as_deref().unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+            (Some(("broker", "places")), _) => {
+                self.places = note.value.as_deref().unwrap_or_default().split_whitespace().map(str::to_owned).collect();
             }
             (Some(("deleted", topic_id)), _) => {
                 let Ok(topic_id) = topic_id.parse::<Uuid>() else { return };

@@ -1,10 +1,11 @@
 //! Brokers with the wrong store, and clusters that share one.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use ottla_remote::{RemoteStorage, marker};
 
-use super::fixture::{EARLIEST_LOCAL, LATEST_TIERED, Tiered, wait_until};
+use super::fixture::{EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_until};
 use crate::broker::copy_dir;
 
 fn with_store_of(other: &Tiered) -> Tiered {
@@ -65,24 +66,54 @@ async fn a_cluster_loses_to_its_restored_successor() {
 }
 
 #[test]
-fn a_copy_at_another_address_deletes_nothing_until_the_operator_calls_it_a_move() {
-    let mut original = Tiered::start(1, &[]);
-    original.fill("t", "1");
-    original.take(1).terminate();
-    let mut copy = with_store_of(&original);
-    std::fs::remove_dir_all(copy.data(1)).expect("removed");
-    copy_dir(&original.data(1), &copy.data(1));
-    copy.start_node(1);
-    copy.produce("t", 35..45);
-    copy.await_offset("t", EARLIEST_LOCAL, 40);
-    copy.delete_records("t", 20);
-    copy.await_log(1, "takeover=moved-");
-    original.start_node(1);
-    original.assert_has("t", 0..35);
-    original.take(1).terminate();
-    let log = copy.log(1);
-    copy.alter_brokers(log.split_whitespace().find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
-    original.await_remote_segments("t", &[20, 30]);
+fn a_copy_at_the_same_address_and_path_leaves_the_store_alone_until_the_operator_calls_it_a_move() {
+    let mut tiered = Tiered::start(1, &["remote.backup.enable=true", "remote.backup.interval.ms=200"]);
+    tiered.fill("t", "1");
+    tiered.take(1).terminate();
+    let original = tiered.dir.path().join("original");
+    std::fs::rename(tiered.data(1), &original).expect("renamed");
+    copy_dir(&original, &tiered.data(1));
+    let created = |dir: &Path| dir.metadata().and_then(|it| it.created()).ok();
+    if created(&original) == created(&tiered.data(1)) {
+        // This file system has no times of creation, so only another path shows the copy.
+        let elsewhere = tiered.dir.path().join("elsewhere");
+        copy_dir(&original, &elsewhere);
+        tiered.configure(1, &[&format!("log.dirs={}", elsewhere.display())]);
+    }
+    let store = tiered.store();
+    let contents = || files(&store).into_iter().map(|path| (std::fs::read(&path).ok(), path)).collect::<Vec<_>>();
+    let before = contents();
+    tiered.start_node(1);
+    tiered.produce("t", 35..45);
+    tiered.delete_records("t", 20);
+    tiered.await_log(1, "takeover=moved-");
+    assert!(contents() == before);
+    let log = tiered.log(1);
+    tiered.alter_brokers(log.split_whitespace().find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
+    tiered.await_remote_segments("t", &[20, 30]);
+}
+
+#[test]
+fn an_idle_cluster_moves_one_broker_at_a_time_without_the_operator() {
+    let mut tiered = Tiered::start(2, &[]);
+    tiered.fill("t", "1:2");
+    for id in [1, 2] {
+        tiered.take(id).terminate();
+        let places = |tiered: &Tiered| {
+            let log = std::fs::read(tiered.data(3 - id).join("__remote_log_owner-0/00000000000000000000.log")).expect("read");
+            String::from_utf8_lossy(&log).matches("broker places").count()
+        };
+        let (before, moved) = (places(&tiered), tiered.dir.path().join(format!("moved-{id}")));
+        std::fs::rename(tiered.data(id), &moved).expect("renamed");
+        std::os::unix::fs::symlink(&moved, tiered.data(id)).expect("linked");
+        tiered.start_node(id);
+        wait_until("the other broker has vouched for it", || places(&tiered) > before);
+        wait_until("both are in sync", || {
+            ["t", "__remote_log_owner"].iter().all(|it| tiered.partition(it).is_some_and(|it| it.isr_nodes.len() == 2))
+        });
+    }
+    tiered.produce("t", 35..45);
+    tiered.await_offset("t", LATEST_TIERED, 39);
 }
 
 #[test]

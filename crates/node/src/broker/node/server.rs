@@ -39,6 +39,7 @@ use crate::broker::net::ports::{Reserved, host_and_port};
 use crate::broker::quorum::{BrokerOptions, METADATA_DIR, Quorum};
 use crate::broker::request_context::ListenerKind;
 use crate::broker::tasks::{boxed, spawn_blocking};
+use crate::broker::tiering::incarnation_at;
 use crate::common::clock::Clock;
 use crate::common::random::Random;
 use crate::common::uuid::Uuid;
@@ -140,13 +141,14 @@ impl Server {
             quorum.advertise_security_protocol(protocol);
         }
 
+        let incarnation_id = Uuid::random(&mut random);
         let registration = config.is_broker().then(|| BrokerOptions {
             cluster_id: quorum.cluster_id().to_owned(),
             listeners: advertised,
             rack: config.broker_rack.clone(),
             directories: log_dirs.directories().iter().filter(|dir| dir.online).map(|dir| dir.id).collect(),
             previous_broker_epoch,
-            incarnation_id: Uuid::random(&mut random),
+            incarnation_id: if tiering.is_some() { incarnation_at(&config.metadata_log_dir, incarnation_id) } else { incarnation_id },
         });
         let broker = registration
             .clone()

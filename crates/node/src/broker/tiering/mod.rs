@@ -29,7 +29,8 @@ use tokio::time::Instant;
 
 use self::limits::Limits;
 use self::own_topics::OwnTopics;
-use self::ownership::Ownership;
+pub(crate) use self::ownership::places::incarnation_at;
+use self::ownership::{Ownership, places};
 use self::replica::Replica;
 use self::status::Warnings;
 pub(crate) use self::status::{PartitionStatus, Status, TopicCounters};
@@ -140,6 +141,7 @@ impl Tiering {
         let mut tasks = JoinSet::new();
         tasks.spawn(boxed(lists::follow(Arc::clone(&self))));
         tasks.spawn(boxed(deleted_topics::run(Arc::clone(&self))));
+        tasks.spawn(boxed(places::follow(Arc::clone(&self))));
         let (mut next_round, mut late) = (Instant::now() + self.interval(), BTreeSet::new());
         self.tier.news.wake_all();
         loop {
@@ -255,7 +257,6 @@ impl Tiering {
 
     async fn may_delete(&self, may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<bool, String> {
         self.owns_bucket().await?;
-        self.check_is_no_clone().await?;
         self.catch_up_with_controller().await?;
         Ok(may_go_on())
     }

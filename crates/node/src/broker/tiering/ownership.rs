@@ -1,6 +1,8 @@
 //! Checks that the store belongs to this cluster before anything is written to it, deleted from it, or
 //! dropped from a disk in reliance on it. [`ottla_remote::marker`] has the rules.
 
+pub(super) mod places;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -16,7 +18,6 @@ use tokio::time::Instant;
 use super::own_topics::{Cursor, Fetched, OwnTopics};
 use super::{Tiering, locked, new_id, text};
 use crate::common::uuid::Uuid;
-use crate::metadata::image::BrokerRegistration;
 use crate::protocol::batch::Record;
 use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
@@ -84,12 +85,6 @@ impl Ownership {
     }
 }
 
-fn address(broker: &BrokerRegistration) -> String {
-    let mut listeners: Vec<String> = broker.listeners.iter().map(|it| format!("{}:{}", it.host, it.port)).collect();
-    listeners.sort();
-    listeners.join(",")
-}
-
 impl Tiering {
     /// Fails unless this cluster owns the store now, and claims a free one. Call it before each write
     /// or deletion.
@@ -105,7 +100,7 @@ impl Tiering {
         }
         self.read_own_replica().await?;
         self.check_store(false).await?;
-        self.check_is_no_clone().await
+        self.check_is_no_clone(&mut *self.ownership.state.lock().await).await
     }
 
     /// Takes the notes that this broker's disk has beyond those that it has read. Committed or not, a
@@ -164,6 +159,9 @@ impl Tiering {
                 },
                 verdict => verdict,
             };
+            if claims && !matches!(verdict, Verdict::Foreign { .. }) {
+                self.check_is_no_clone(state).await?;
+            }
             match (verdict, found) {
                 // Another broker has made the first claim since the marker was read.
                 _ if state.notes.store_id != store_id => {}
@@ -187,7 +185,7 @@ impl Tiering {
                         ));
                     }
                     tracing::warn!("this cluster takes the store over, as {TAKEOVER} asks, although {url} {reason}");
-                    self.note_addresses(state).await?;
+                    self.note_places(state).await?;
                     self.claim(state, condition).await?;
                 }
             }
@@ -197,39 +195,6 @@ impl Tiering {
 
     fn takes_over(&self, code: &str) -> bool {
         self.config.current().value(TAKEOVER).as_str().map(str::trim) == Some(code)
-    }
-
-    /// Fails if all brokers have new addresses, until the operator confirms the move. A clone wins the
-    /// marker from an idle original, and must not delete what that one needs.
-    pub(super) async fn check_is_no_clone(&self) -> Result<(), String> {
-        // Port 0 gives a new address at each start.
-        if self.config.static_config().advertised_listeners.iter().any(|it| it.port == 0) {
-            return Ok(());
-        }
-        let mut state = self.ownership.state.lock().await;
-        let running: Vec<String> = self.replicas.image().cluster.brokers.values().filter(|it| !it.fenced).map(|it| address(it)).collect();
-        let has_moved = |notes: &Notes| !notes.addresses.is_empty() && !running.iter().any(|it| notes.addresses.contains(it));
-        if has_moved(&state.notes) {
-            self.ownership.read_notes(&mut state).await?;
-        }
-        if !has_moved(&state.notes) {
-            return Ok(());
-        }
-        let old = state.notes.addresses.join(" ");
-        let code = format!("moved-{:08x}", crc32c::crc32c(old.as_bytes()));
-        if !self.takes_over(&code) {
-            return Err(format!(
-                "this cluster may be a clone of the one at {old}; if it has only moved, and no other cluster uses its store, set the \
-                 broker config {TAKEOVER}={code}"
-            ));
-        }
-        self.note_addresses(&mut state).await
-    }
-
-    async fn note_addresses(&self, state: &mut State) -> Result<(), String> {
-        let addresses: Vec<String> =
-            self.replicas.image().cluster.brokers.values().map(|it| address(it)).filter(|it| !it.is_empty()).collect();
-        if addresses == state.notes.addresses { Ok(()) } else { self.note(state, Note::addresses(&addresses)).await }
     }
 
     /// A cluster that Apache Kafka has tiered has no marker yet, so its segments show which store is
@@ -254,12 +219,7 @@ impl Tiering {
             self.note(state, Note::token(self.broker_id(), offset, token)).await?;
             state.unwritten = Some(token);
         }
-        // Only a broker that has stayed vouches for the others, so a cluster can move one by one.
-        let own = self.replicas.image().cluster.broker(self.broker_id()).map(|it| address(it));
-        let has_stayed = state.notes.addresses.is_empty() || own.is_some_and(|own| state.notes.addresses.contains(&own));
-        if has_stayed && self.replicas.host().is_registered() {
-            self.note_addresses(state).await?;
-        }
+        self.vouch_for_others(state).await?;
         // Brokers that find the same store empty must agree on its id, even if it ignores conditions.
         let by_url = || Uuid::from_u128(1 << 64 | u128::from(crc32c::crc32c(marker::url(self.storage()).as_bytes())));
         let marker = Marker { cluster_id: self.ownership.cluster_id.clone(), store_id: store_id.unwrap_or_else(by_url), token };

@@ -194,12 +194,16 @@ impl Call<'_> {
     /// Answers `statx` with the simulated time of the last change.
     pub(super) fn status(&mut self, path: PathBuf) -> Result<Outcome> {
         const INODE_AT: u64 = 32;
+        const CREATED_AT: u64 = 80;
         const MODIFIED_AT: u64 = 112;
         // The kernel keeps names in memory, so they can be looked up on a broken disk too.
         let Some(disk) = self.disk_of(&path) else { return REAL };
-        if self.tracee.make_call()? == 0
-            && let Some(inode) = self.disks[disk].inode_of_real(u64::from_le_bytes(self.tracee.read(self.arguments[4] + INODE_AT)?))
-        {
+        if self.tracee.make_call()? != 0 {
+            return REAL;
+        }
+        // A power cut makes the real files anew, which a node would take for a copy of its disk.
+        self.tracee.write(self.arguments[4] + CREATED_AT, &[0; 16])?;
+        if let Some(inode) = self.disks[disk].inode_of_real(u64::from_le_bytes(self.tracee.read(self.arguments[4] + INODE_AT)?)) {
             let modified_ns = self.disks[disk].modified_ns(inode).wrapping_add(WALL_LEAD_NS);
             let time = [modified_ns / SECOND, modified_ns % SECOND].map(u64::to_le_bytes);
             self.tracee.write(self.arguments[4] + MODIFIED_AT, time.as_flattened())?;
