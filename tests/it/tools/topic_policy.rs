@@ -115,18 +115,14 @@ fn with_provider(storage: &str) -> std::process::Command {
 async fn a_default_behind_a_lost_reference_deletes_nothing() {
     let (_keep, dir) = data_dir();
     let data = format!("--data={}", dir.display());
-    let broker =
-        Broker::start_command(with_provider(&data).envs([("KEEP", "31536000000"), ("KEEP_BY", "compact"), ("KEEP_FROM", "LogAppendTime")]));
-    let defaults = "log.retention.ms=${env:KEEP},log.cleaner.min.compaction.lag.ms=${env:KEEP},log.cleanup.policy=${env:KEEP_BY},\
-        log.message.timestamp.type=${env:KEEP_FROM}";
+    let broker = Broker::start_command(with_provider(&data).env("KEEP", "31536000000").env("KEEP_BY", "compact"));
+    let defaults = "log.retention.ms=${env:KEEP},log.cleaner.min.compaction.lag.ms=${env:KEEP},log.cleanup.policy=${env:KEEP_BY}";
     done(at(&broker, &format!("kafka-configs|--alter|--broker-defaults|--add-config|{defaults}"))).await;
     broker.connect().create_topic("kept", 1);
     broker.kill();
     let broker = Broker::start_command(&mut with_provider(&data));
     let described = done(at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
-    for config in
-        [" retention.ms=-1 ", " cleanup.policy= ", " min.compaction.lag.ms=9223372036854775807 ", " message.timestamp.type=LogAppendTime "]
-    {
+    for config in [" retention.ms=-1 ", " cleanup.policy= ", " min.compaction.lag.ms=9223372036854775807 "] {
         assert!(described.contains(config), "{config}: {described}");
     }
 }
@@ -203,4 +199,42 @@ async fn a_dynamic_retention_outlasts_a_start_with_configs_that_contradict_each_
     let broker = Broker::start_with(&["--data", &dir, "--override=log.cleaner.threads=2"]);
     let described = done(at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;
     assert!(described.contains(" retention.ms=-1 "), "{described}");
+}
+
+#[tokio::test]
+async fn a_topic_whose_timestamp_type_cannot_be_resolved_takes_no_records() {
+    let (_keep, dir) = data_dir();
+    let data = format!("--data={}", dir.display());
+    let broker = Broker::start_command(with_provider(&data).env("KEEP_FROM", "LogAppendTime"));
+    done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.message.timestamp.type=${env:KEEP_FROM}")).await;
+    broker.connect().create_topic("open", 1);
+    broker.kill();
+    let broker = Broker::start_command(&mut with_provider(&data));
+    let produce = || broker.connect().produce("open", 0, batch(&["x"]), 1).error_code;
+    assert_eq!(produce(), ErrorCode::KafkaStorageError.code());
+    done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.message.timestamp.type=LogAppendTime")).await;
+    crate::registry::eventually("records are taken", || (produce() == 0).then_some(()));
+}
+
+#[tokio::test]
+async fn a_protected_topic_keeps_the_time_of_the_append() {
+    let broker = Broker::start_command(&mut with_provider("--ephemeral"));
+    broker.connect().create_topic("kept", 1);
+    done(at(&broker, "kafka-configs|--alter|--topic|kept|--add-config|message.timestamp.type=LogAppendTime")).await;
+    refused(at(&broker, "kafka-configs|--alter|--topic|kept|--delete-config|message.timestamp.type"), "is protected").await;
+}
+
+#[tokio::test]
+async fn enabling_elr_cannot_take_a_topic_below_the_rule() {
+    let (_keep, dir) = data_dir();
+    let dir = dir.display().to_string();
+    let broker = Broker::start_with(&["--data", &dir]);
+    broker.connect().create_topic("old", 1);
+    done(at(&broker, "kafka-features|downgrade|--feature|eligible.leader.replicas.version=0")).await;
+    done(at(&broker, "kafka-configs|--alter|--broker|1|--add-config|min.insync.replicas=2")).await;
+    broker.kill();
+    let broker = Broker::start_with(&["--data", &dir, "--override=topic.policy.min.insync.replicas=2"]);
+    at(&broker, "kafka-features|upgrade|--feature|eligible.leader.replicas.version=1").output().await;
+    let described = done(at(&broker, "kafka-configs|--describe|--topic|old|--all")).await;
+    assert!(described.contains(" min.insync.replicas=2 "), "{described}");
 }

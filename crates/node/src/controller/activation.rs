@@ -2,7 +2,7 @@
 //! `ActivationRecordsGenerator`.
 
 use super::Controller;
-use super::brokers::MIN_ISR;
+use super::config_names::MIN_ISR;
 use crate::metadata::features::{self, MetadataVersion};
 use crate::metadata::image::ConfigResourceType;
 use crate::metadata::record::{MetadataRecord, VersionedRecord};

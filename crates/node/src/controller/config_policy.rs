@@ -8,7 +8,7 @@ use ottla_remote::records::is_own_topic;
 
 use super::Controller;
 use super::api_error::ApiError;
-use super::brokers::MIN_ISR;
+use super::config_names::{CLEANUP_POLICY, MIN_ISR, TIERED};
 use super::config_source::DEFAULT;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
@@ -21,16 +21,15 @@ type Configs = BTreeMap<String, String>;
 pub(super) struct Accepted {
     /// The new configs of the earlier resources, which the image does not have yet.
     configs: BTreeMap<ConfigResource, Configs>,
-    /// The brokers that have configs in the image. Finding them walks the configs of all topics.
+    /// The brokers whose configs count. Finding them walks the configs of all topics.
     brokers: OnceCell<Vec<ConfigResource>>,
 }
 
 static NONE: Configs = Configs::new();
 
-const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
-const TIERED: &str = "remote.storage.enable";
-const JUDGED: [&str; 6] = [MIN_ISR, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG, TIERED];
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const JUDGED: [&str; 7] = [MIN_ISR, TIMESTAMP_TYPE, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG, TIERED];
 
 /// A change of a config that a rule may forbid.
 enum Risk {
@@ -87,39 +86,65 @@ impl Controller {
         match resource.type_ {
             ConfigResourceType::Topic => brokers()
                 .flat_map(|broker| self.risks([before, broker, cluster], [after, broker, cluster]))
-                .try_for_each(|(_, risk)| self.check_risk(&resource.name, &risk)),
+                .try_for_each(|(config, risk)| self.check_risk(&resource.name, &config, &risk)),
             ConfigResourceType::Broker if resource.name.is_empty() => {
                 brokers().try_for_each(|broker| self.check_defaults(accepted, self.risks([none, broker, before], [none, broker, after])))
             }
-            ConfigResourceType::Broker => self.check_defaults(accepted, self.risks([none, before, cluster], [none, after, cluster])),
+            ConfigResourceType::Broker if broker_id(resource).is_some() => {
+                self.check_defaults(accepted, self.risks([none, before, cluster], [none, after, cluster]))
+            }
             _ => Ok(()),
         }
     }
 
-    /// Returns the own dynamic configs of each broker to which a topic may move. A new broker has
-    /// none, and those of an unregistered one apply again when it comes back.
-    fn distinct_broker_configs<'a>(&'a self, accepted: &'a Accepted) -> BTreeSet<&'a Configs> {
-        let is_broker = |it: &&ConfigResource| it.type_ == ConfigResourceType::Broker && !it.name.is_empty();
-        let stored = accepted.brokers.get_or_init(|| self.image.configs.iter().map(|it| it.0).filter(is_broker).cloned().collect());
-        let mut distinct = BTreeSet::from([&NONE]);
-        distinct.extend(stored.iter().chain(accepted.configs.keys().filter(is_broker)).map(|it| self.accepted_configs(accepted, it)));
-        distinct
-    }
-
-    /// Checks new defaults for each topic that has no value of its own.
-    fn check_defaults(&self, accepted: &Accepted, risks: Vec<(String, Risk)>) -> Result<(), ApiError> {
-        for (config, risk) in risks {
-            for topic in self.image.topics.iter().filter(|topic| config != COMPACTION_LAG || !is_own_topic(&topic.name)) {
-                if !self.accepted_configs(accepted, &ConfigResource::topic(&topic.name)).contains_key(&config) {
-                    self.check_risk(&topic.name, &risk)?;
+    /// Checks a reassignment, because the brokers that it adds may have lower defaults.
+    pub(super) fn check_policy_of_move(&self, topic: &str, current: &[i32], wanted: &[i32]) -> Result<(), ApiError> {
+        if !self.topic_policy.has_rules_for_configs() {
+            return Ok(());
+        }
+        let (own, cluster) = (self.configs_of(&ConfigResource::topic(topic)), self.configs_of(&ConfigResource::broker_default()));
+        for &id in wanted.iter().filter(|id| !current.contains(id)) {
+            let after = self.configs_of(&ConfigResource::broker(id));
+            for before in current.iter().map(|&id| self.configs_of(&ConfigResource::broker(id))).filter(|before| *before != after) {
+                for (config, risk) in self.risks([own, before, cluster], [own, after, cluster]) {
+                    self.check_risk(topic, &config, &risk).map_err(|refusal| {
+                        let advice = format!("Broker {id} has that default; set {config} on the topic before you move it.");
+                        ApiError::new(refusal.code, format!("{} {advice}", refusal.message.unwrap_or_default()))
+                    })?;
                 }
             }
         }
         Ok(())
     }
 
-    fn check_risk(&self, topic: &str, risk: &Risk) -> Result<(), ApiError> {
+    /// Returns the own dynamic configs of each broker that has or may get replicas. A new broker has
+    /// none, and those of an unregistered one apply again when it comes back to its replicas.
+    fn distinct_broker_configs<'a>(&'a self, accepted: &'a Accepted) -> BTreeSet<&'a Configs> {
+        let has_replicas = |id: i32| self.image.topics.iter().any(|topic| topic.partitions.values().any(|it| it.replicas.contains(&id)));
+        let counts = |it: &&ConfigResource| broker_id(it).is_some_and(|id| self.image.cluster.broker(id).is_some() || has_replicas(id));
+        let stored = accepted.brokers.get_or_init(|| self.image.configs.iter().map(|it| it.0).filter(counts).cloned().collect());
+        let mut distinct = BTreeSet::from([&NONE]);
+        let changed = accepted.configs.keys().filter(|it| broker_id(it).is_some());
+        distinct.extend(stored.iter().chain(changed).map(|it| self.accepted_configs(accepted, it)));
+        distinct
+    }
+
+    /// Checks new defaults for each topic that has no value of its own.
+    fn check_defaults(&self, accepted: &Accepted, risks: Vec<(String, Risk)>) -> Result<(), ApiError> {
+        for (config, risk) in risks {
+            for topic in self.image.topics.iter() {
+                if !self.accepted_configs(accepted, &ConfigResource::topic(&topic.name)).contains_key(&config) {
+                    self.check_risk(&topic.name, &config, &risk)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_risk(&self, topic: &str, config: &str, risk: &Risk) -> Result<(), ApiError> {
         match risk {
+            // No record of tiering's topics depends on its time.
+            _ if [COMPACTION_LAG, TIMESTAMP_TYPE].contains(&config) && is_own_topic(topic) => Ok(()),
             Risk::MinIsr(min_isr) => self.topic_policy.check_min_isr(topic, *min_isr),
             Risk::Loss(consequence) => self.topic_policy.check_loss(topic, consequence),
         }
@@ -152,6 +177,8 @@ impl Controller {
         let is_added = |policy: &str| !policy.is_empty() && old.split(',').all(|had| had.trim() != policy);
         let (keeps_all, keeps_less) = match name {
             CLEANUP_POLICY => (new.is_empty(), new.split(',').map(str::trim).any(is_added)),
+            // Retention would count from the producers' timestamps, which may be old.
+            TIMESTAMP_TYPE => (new == "LogAppendTime", new != "LogAppendTime" && old != "CreateTime"),
             _ => (limit(new) == Some(u64::MAX), limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX)),
         };
         if is_unknown(after) || (is_unknown(before) && !keeps_all) {
@@ -162,6 +189,12 @@ impl Controller {
         }
         keeps_less.then(|| Risk::Loss(format!("its {name} cannot change from {old} to {new}")))
     }
+}
+
+/// Returns the broker that applies these configs. None reads those of `01`, or a backup of validation.
+pub(super) fn broker_id(resource: &ConfigResource) -> Option<i32> {
+    let id = resource.name.parse::<i32>().ok().filter(|_| resource.type_ == ConfigResourceType::Broker)?;
+    (id >= 0 && id.to_string() == resource.name).then_some(id)
 }
 
 fn replicas(min_isr: &str) -> usize {

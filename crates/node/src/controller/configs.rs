@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_wire::internal::{Collect, validation_configs};
 
 use super::api_error::{ApiError, error_of};
-use super::brokers::MIN_ISR;
-use super::config_policy::Accepted;
+use super::config_names::MIN_ISR;
+use super::config_policy::{Accepted, broker_id};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 use crate::common::topic_name;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
@@ -259,7 +259,21 @@ impl Controller {
             let set = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect_map();
             self.check_schema_validation(&resource.name, &set, existing)?;
         }
-        if is_new { Ok(()) } else { self.validate_existence(resource) }
+        if is_new {
+            return Ok(());
+        }
+        self.validate_existence(resource)?;
+        let sets = |record: &VersionedRecord| matches!(&record.record, MetadataRecord::Config(it) if it.value.is_some());
+        // Differs: Kafka stores the configs of a broker `01`, and applies them nowhere.
+        if resource.type_ == ConfigResourceType::Broker
+            && !resource.name.is_empty()
+            && broker_id(resource).is_none()
+            && records.iter().any(sets)
+        {
+            let text = format!("Invalid broker name {}; write its id without a sign or leading zeros.", resource.name);
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
+        }
+        Ok(())
     }
 
     /// Refuses a queue that would get no records. Differs: Kafka accepts it and discards them.

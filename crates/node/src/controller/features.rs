@@ -12,11 +12,12 @@ use std::collections::BTreeMap;
 use ottla_wire::internal::Collect;
 
 use super::api_error::ApiError;
-use super::brokers::MIN_ISR;
+use super::config_names::MIN_ISR;
+use super::config_policy::Accepted;
 use super::{Controller, ControllerResult};
 use crate::metadata::features::{self, MetadataVersion};
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
-use crate::metadata::record::VersionedRecord;
+use crate::metadata::record::{MetadataRecord, VersionedRecord};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::*;
 
@@ -86,6 +87,12 @@ impl Controller {
         }
         if updates.get(features::ELIGIBLE_LEADER_REPLICAS_VERSION).is_some_and(|&(level, _)| level > 0) {
             let mut safe = self.elr_safety_records();
+            let mut accepted = Accepted::default();
+            for record in &safe {
+                let MetadataRecord::Config(config) = &record.record else { continue };
+                let resource = ConfigResource { type_: ConfigResourceType::Broker, name: config.resource_name.clone() };
+                self.accept_by_policy(&resource, std::slice::from_ref(record), &mut accepted)?;
+            }
             safe.append(&mut records);
             return Ok(safe);
         }

@@ -16,6 +16,7 @@ pub mod activation;
 pub mod alter_partition;
 pub mod api_error;
 pub mod brokers;
+mod config_names;
 mod config_policy;
 pub(crate) mod config_source;
 pub mod configs;
@@ -334,7 +335,9 @@ impl Controller {
     fn topic_config(&self, topic: &str, name: &str) -> Option<String> {
         let topic = self.configs_of(&ConfigResource::topic(topic));
         let broker = self.configs_of(&ConfigResource::broker(self.node_id));
-        self.schema.effective_topic_value(name, topic, broker, self.configs_of(&ConfigResource::broker_default()))
+        let value = self.schema.effective_topic_value(name, topic, broker, self.configs_of(&ConfigResource::broker_default()))?;
+        // Brokers trim a value as Java does.
+        Some(value.trim_matches(|character| character <= ' ').to_owned())
     }
 }
 

@@ -5,6 +5,8 @@
 //! removed, this happens at once. Sources: Kafka's `ReplicationControlManager`,
 //! `PartitionReassignmentReplicas`, `PartitionReassignmentRevert`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::api_error::{ApiError, error_of};
 use super::partition_change::{Election, PartitionChange};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
@@ -23,10 +25,13 @@ impl Controller {
         &mut self,
         request: &AlterPartitionReassignmentsRequest,
     ) -> ControllerResult<AlterPartitionReassignmentsResponse> {
-        let mut records = Vec::new();
+        let (mut records, conflicts) = (Vec::new(), conflicts(request));
         let responses = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
                 let changed = self.reassign(&topic.name, partition, request.allow_replication_factor_change).and_then(|record| {
+                    if conflicts.contains(&(topic.name.as_str(), partition.partition_index)) {
+                        return Err(ApiError::new(ErrorCode::InvalidRequest, "The request has different replicas for this partition."));
+                    }
                     if records.len() >= MAX_RECORDS_PER_OPERATION {
                         return Err(ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE));
                     }
@@ -119,6 +124,7 @@ impl Controller {
         if replicas.len() < current {
             self.topic_policy.check_replicas(topic, replicas.len())?;
         }
+        self.check_policy_of_move(topic, &partition.replicas, replicas)?;
         let sorted = |mut ids: Vec<i32>| {
             ids.sort_unstable();
             ids
@@ -132,6 +138,21 @@ impl Controller {
         let change = PartitionChange { target_replicas: all, target_removing: removing, target_adding: adding, ..change };
         Ok(change.build())
     }
+}
+
+/// Returns the partitions for which a request has several targets. Differs: Kafka writes a record for
+/// each, and their mixture can have fewer replicas than any of them.
+fn conflicts(request: &AlterPartitionReassignmentsRequest) -> BTreeSet<(&str, i32)> {
+    let (mut targets, mut conflicts) = (BTreeMap::new(), BTreeSet::new());
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            let name = (topic.name.as_str(), partition.partition_index);
+            if targets.insert(name, &partition.replicas).is_some_and(|other| *other != partition.replicas) {
+                conflicts.insert(name);
+            }
+        }
+    }
+    conflicts
 }
 
 /// Answers ListPartitionReassignments: returns those of the named partitions that are being moved,

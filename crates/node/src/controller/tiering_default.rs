@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::Controller;
+use super::config_names::{CLEANUP_POLICY, TIERED};
 use crate::metadata::image::ConfigResource;
-
-const TIERED: &str = "remote.storage.enable";
 
 impl Controller {
     /// The topic gets the config itself, because Apache Kafka has no default for it, and because a
@@ -14,7 +13,7 @@ impl Controller {
         let (broker, cluster) =
             (self.configs_of(&ConfigResource::broker(self.node_id)), self.configs_of(&ConfigResource::broker_default()));
         if self.topic_policy.tiers_new_topics([broker, cluster]) && !topic.starts_with("__") && !configs.contains_key(TIERED) {
-            let policy = self.schema.effective_topic_value("cleanup.policy", configs, broker, cluster).unwrap_or_default();
+            let policy = self.schema.effective_topic_value(CLEANUP_POLICY, configs, broker, cluster).unwrap_or_default();
             if !policy.contains("compact") {
                 configs.insert(TIERED.to_owned(), "true".to_owned());
                 // The client has not asked for tiering, so the brokers' local retention must not make

@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use ottla_wire::internal::Collect;
@@ -34,6 +35,9 @@ const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connec
 
 /// The configs with these prefixes change together, so that no listener opens with half of its security.
 const LISTENER_PREFIXES: [&str; 5] = ["listener", "advertised.listeners", "ssl.", "sasl.", "principal."];
+
+const TIMESTAMP_TYPE: &str = "log.message.timestamp.type";
+const REFUSES_RECORDS: &str = "; topics without a message.timestamp.type of their own refuse records until it is corrected";
 
 /// Thread counts that one change may at most double or halve.
 const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
@@ -71,6 +75,7 @@ type Layers = [BTreeMap<String, Entry>; 2];
 struct Reading {
     layers: Layers,
     errors: BTreeSet<String>,
+    lacks_timestamp_type: bool,
 }
 
 /// What an update remembers, so that the next one repeats neither its work nor its errors.
@@ -100,6 +105,7 @@ pub struct DynamicConfig {
     /// only once.
     mentioned: Mutex<BTreeSet<String>>,
     last_update: Mutex<LastUpdate>,
+    lacks_timestamp_type: AtomicBool,
     /// The wrapper keeps this public type unwind safe.
     reconfigurable: OnceLock<AssertUnwindSafe<Arc<dyn Reconfigurable>>>,
 }
@@ -114,6 +120,7 @@ impl DynamicConfig {
             snapshot: watch::Sender::new(Arc::new(snapshot)),
             mentioned: Mutex::default(),
             last_update: Mutex::default(),
+            lacks_timestamp_type: AtomicBool::new(false),
             reconfigurable: OnceLock::new(),
         }
     }
@@ -145,6 +152,20 @@ impl DynamicConfig {
         Arc::clone(&self.snapshot.borrow())
     }
 
+    /// Returns what this node has made of a dynamic config, if it has applied that `text`.
+    pub(super) fn applied_value(&self, name: &str, text: &str) -> Option<String> {
+        let snapshot = self.snapshot();
+        snapshot.broker.get(name).or(snapshot.defaults.get(name)).filter(|applied| *applied == text)?;
+        snapshot.current.originals().get(name).cloned()
+    }
+
+    /// Returns whether `topic` inherits a timestamp type that this node cannot resolve. No guess is
+    /// safe: `CreateTime` lets old timestamps expire at once, and `LogAppendTime` replaces them.
+    pub(crate) fn lacks_timestamp_type(&self, image: &MetadataImage, topic: &str) -> bool {
+        self.lacks_timestamp_type.load(Ordering::Relaxed)
+            && image.configs.value(&ConfigResource::topic(topic), "message.timestamp.type").is_none()
+    }
+
     /// Returns the configs of `topic`: those that `image` sets on it, and the current ones of this
     /// node for all others.
     pub fn log_config(&self, image: &MetadataImage, topic: &str) -> Arc<LogConfig> {
@@ -173,7 +194,7 @@ impl DynamicConfig {
             return false;
         }
         last.seen = seen;
-        let Reading { layers: wanted, mut errors } = self.read(image, &last.applied, true);
+        let Reading { layers: wanted, mut errors, lacks_timestamp_type } = self.read(image, &last.applied, true);
         let (layers, current) = match self.config_of(&wanted) {
             Ok(current) => (wanted, Arc::new(current)),
             Err(_) => self.closest(&last.applied, &wanted, &mut errors),
@@ -183,10 +204,12 @@ impl DynamicConfig {
         }
         last.logged = errors;
         if layers == last.applied {
+            self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Relaxed);
             return false;
         }
         let [defaults, broker] = texts(&layers);
         self.snapshot.send_replace(Arc::new(Snapshot { defaults, broker, current }));
+        self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Relaxed);
         last.applied = layers;
         true
     }
@@ -213,11 +236,14 @@ impl DynamicConfig {
                     }
                     Err(error) => {
                         let stand_in = stand_ins::of_broker_config(name);
-                        let remark = stand_ins::remark(stand_in);
+                        let remark = if name == TIMESTAMP_TYPE { REFUSES_RECORDS.to_owned() } else { stand_ins::remark(stand_in) };
                         reading.errors.insert(format!("a dynamic broker config is ignored: {name} of {scope}: {error}{remark}"));
                         stand_in.map(Entry::literal)
                     }
                 };
+                if name == TIMESTAMP_TYPE {
+                    reading.lacks_timestamp_type = entry.is_none();
+                }
                 reading.layers[at].extend(entry.map(|entry| (name.clone(), entry)));
             }
         }

@@ -12,8 +12,6 @@ pub(super) fn of_topic_config(name: &str) -> Option<&'static str> {
         "min.compaction.lag.ms" => Some("9223372036854775807"),
         // A year. The cleaner writes the deadline into batches, so an endless one could not be undone.
         "delete.retention.ms" => Some("31536000000"),
-        // Retention then counts from the append, however old a producer's timestamps are.
-        "message.timestamp.type" => Some("LogAppendTime"),
         // A partition never requires more replicas than it has.
         "min.insync.replicas" => Some("2147483647"),
         "unclean.leader.election.enable" => Some("false"),
@@ -25,7 +23,7 @@ pub(super) fn of_topic_config(name: &str) -> Option<&'static str> {
 pub(super) fn of_broker_config(name: &str) -> Option<&'static str> {
     match name {
         // A year.
-        "remote.log.deleted.topic.retention.ms" => Some("31536000000"),
+        "remote.log.deleted.topic.retention.ms" | "remote.log.delete.delay.ms" => Some("31536000000"),
         _ => of_topic_config(config::topic().iter().find(|definition| definition.synonym == Some(name))?.name),
     }
 }

@@ -290,6 +290,9 @@ async fn append_topic(shared: &Shared<'_>, topic: TopicProduceData, topic_at: us
     {
         refusal = refusal.or(Some(ErrorCode::InvalidTopicException));
     }
+    if broker.dynamic_config.lacks_timestamp_type(image, &response.name) {
+        refusal = refusal.or(Some(ErrorCode::KafkaStorageError));
+    }
     let counters = is_counted.then(|| broker.metrics.topics.of(&response.name));
     for data in topic.partition_data {
         let index = data.index;

@@ -1,6 +1,7 @@
 //! The topic policy on a separate controller with several brokers.
 
 use super::*;
+use crate::controller::configs::config_record;
 use crate::protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use crate::protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 
@@ -39,7 +40,7 @@ impl ConfigSchema for Layers {
             let (value, source) = set.unwrap_or(("1", 5));
             EffectiveConfig { name: name.to_owned(), value: Some(value.to_owned()), read_only: false, source, is_sensitive: false }
         };
-        vec![resolve(brokers::MIN_ISR), resolve("retention.ms"), resolve("min.compaction.lag.ms")]
+        vec![resolve(config_names::MIN_ISR), resolve("retention.ms"), resolve("min.compaction.lag.ms")]
     }
 
     fn static_min_insync_replicas(&self) -> i32 {
@@ -99,13 +100,13 @@ fn min_insync_replicas_counts_wherever_it_comes_from() {
     restart_with(&mut cluster, &[("topic.policy.min.insync.replicas", "2")]);
     assert_eq!(cluster.create_one(topic("a", 1, 3)).0, REFUSED);
     assert_eq!(replace(&mut cluster, ConfigResource::topic("old"), "retention.ms", "5"), ErrorCode::None);
-    assert_eq!(replace(&mut cluster, ConfigResource::topic("old"), brokers::MIN_ISR, "2"), ErrorCode::None);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("old"), config_names::MIN_ISR, "2"), ErrorCode::None);
     assert_eq!(replace(&mut cluster, ConfigResource::topic("old"), "retention.ms", "5"), REFUSED);
-    assert_eq!(replace(&mut cluster, ConfigResource::broker_default(), brokers::MIN_ISR, "2"), ErrorCode::None);
+    assert_eq!(replace(&mut cluster, ConfigResource::broker_default(), config_names::MIN_ISR, "2"), ErrorCode::None);
     assert_eq!(cluster.create_one(topic("a", 1, 1)).0, REFUSED);
     assert_eq!(cluster.create_one(topic("a", 1, 3)).0, ErrorCode::None);
     for resource in [ConfigResource::topic("a"), ConfigResource::broker_default()] {
-        assert_eq!(replace(&mut cluster, resource, brokers::MIN_ISR, "1"), REFUSED);
+        assert_eq!(replace(&mut cluster, resource, config_names::MIN_ISR, "1"), REFUSED);
     }
 }
 
@@ -138,7 +139,7 @@ fn a_separate_controller_does_not_guess_the_compaction_lag_of_the_brokers() {
 fn a_protected_topic_keeps_its_retention_on_brokers_that_join_later() {
     for is_new in [false, true] {
         let mut cluster = Cluster::new(&[1, 2]);
-        cluster.create_one(topic("a", 1, 1));
+        cluster.create_one(assigned("a", &[(0, &[2])]));
         restart_with(&mut cluster, &[("topic.policy.protected.pattern", "a"), ("retention.ms", if is_new { "5" } else { "-1" })]);
         assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", "-1"), ErrorCode::None);
         assert_eq!(replace(&mut cluster, ConfigResource::broker(1), "retention.ms", "-1"), ErrorCode::None);
@@ -149,14 +150,49 @@ fn a_protected_topic_keeps_its_retention_on_brokers_that_join_later() {
 }
 
 #[test]
-fn a_new_topic_needs_its_replicas_in_sync_on_brokers_that_join_later() {
-    for (default, of_unregistered, wanted) in [("1", "2", REFUSED), ("2", "1", REFUSED), ("2", "2", ErrorCode::None)] {
+fn a_new_topic_needs_its_replicas_in_sync_on_new_brokers_but_not_on_those_that_have_left() {
+    for (default, wanted) in [("1", REFUSED), ("2", ErrorCode::None)] {
         let mut cluster = Cluster::new(&[1, 2, 3]);
-        restart_with(&mut cluster, &[("topic.policy.min.insync.replicas", "2"), (brokers::MIN_ISR, default)]);
-        for (id, value) in [(1, "2"), (2, "2"), (3, of_unregistered)] {
-            assert_eq!(replace(&mut cluster, ConfigResource::broker(id), brokers::MIN_ISR, value), ErrorCode::None);
+        restart_with(&mut cluster, &[("topic.policy.min.insync.replicas", "2")]);
+        // A request can set these only without ELR.
+        for (broker, value) in [("", default), ("1", "2"), ("2", "2"), ("3", "1")] {
+            let resource = ConfigResource { type_: ConfigResourceType::Broker, name: broker.to_owned() };
+            cluster.apply(&[config_record(&resource, config_names::MIN_ISR, Some(value.to_owned()))]);
         }
         Arc::make_mut(&mut cluster.controller.image).cluster.brokers.remove(&3);
         assert_eq!(cluster.create_one(topic("a", 1, 2)).0, wanted);
     }
+}
+
+#[test]
+fn a_protected_topic_moves_only_to_brokers_that_keep_as_much() {
+    let mut cluster = Cluster::new(&[1, 2]);
+    cluster.create_one(assigned("a", &[(0, &[1])]));
+    restart_with(&mut cluster, &[("topic.policy.protected.pattern", "a"), ("retention.ms", "5")]);
+    assert_eq!(replace(&mut cluster, ConfigResource::broker(1), "retention.ms", "-1"), ErrorCode::None);
+    assert_eq!(move_to(&mut cluster, "a", &[2]), REFUSED);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", "-1"), ErrorCode::None);
+    assert_eq!(move_to(&mut cluster, "a", &[2]), ErrorCode::None);
+}
+
+#[test]
+fn one_request_cannot_mix_two_targets_of_a_partition() {
+    let mut cluster = Cluster::new(&[1, 2, 3, 4]);
+    cluster.create_one(assigned("a", &[(0, &[1, 2])]));
+    let topics = [vec![3, 4], vec![1, 2, 3]].map(|replicas| {
+        let partitions = vec![ReassignablePartition { replicas: Some(replicas), ..Default::default() }];
+        ReassignableTopic { name: "a".to_owned(), partitions, ..Default::default() }
+    });
+    let request = AlterPartitionReassignmentsRequest { topics: topics.into(), allow_replication_factor_change: true, ..Default::default() };
+    let responses = cluster.run(|controller| controller.alter_partition_reassignments(&request)).responses;
+    assert_eq!(Vec::from_iter(responses.iter().map(|it| it.partitions[0].error_code)), [ErrorCode::InvalidRequest.code(); 2]);
+}
+
+#[test]
+fn the_controller_reads_a_padded_min_insync_replicas_as_brokers_do() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    cluster.create_one(topic("a", 1, 3));
+    restart_with(&mut cluster, &[]);
+    assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), config_names::MIN_ISR, "2 "), ErrorCode::None);
+    assert_eq!(cluster.controller.min_isr(cluster.controller.image.topics.topic("a").expect("created")), 2);
 }
