@@ -5,6 +5,7 @@ mod expiry;
 pub(crate) mod fixture;
 mod formats;
 mod in_memory;
+mod last_copies;
 mod logs;
 mod metadata_topic;
 mod ownership;

@@ -37,6 +37,10 @@ pub trait ReplicaLog {
     fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
         Ok(Vec::new())
     }
+    #[doc(hidden)]
+    fn is_in_unchecked_gap(&self, _offset: i64) -> bool {
+        false
+    }
     /// Verifies the batches that a read from `offset` on returns. The log reports what it finds.
     #[doc(hidden)]
     fn look_for_damage(&self, _offset: i64, _max_bytes: usize) {}
@@ -73,6 +77,10 @@ impl ReplicaLog for Log {
 
     fn log_start_offset(&self) -> i64 {
         self.log_start_offset()
+    }
+
+    fn is_in_unchecked_gap(&self, offset: i64) -> bool {
+        self.is_in_unchecked_gap(offset)
     }
 
     fn is_tiered(&self) -> bool {

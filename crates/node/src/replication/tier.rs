@@ -10,12 +10,16 @@ use crate::common::topic_partition::TopicPartition;
 use crate::metadata::image::{ConfigResource, MetadataImage};
 
 pub(crate) type SegmentEnd<'a> = Pin<Box<dyn Future<Output = Result<Option<RemoteEnd>, String>> + Send + 'a>>;
+pub(crate) type Confirmation<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>;
 
 /// The remote segments of this broker's partitions.
 pub(crate) trait RemoteTier: Send + Sync {
     /// Downloads the state after the finished segment that holds `offset` in `epoch`, whatever this
     /// replica's history is. Waits until the list of segments is loaded.
     fn segment_end<'a>(&'a self, partition: &'a Partition, epoch: i32, offset: i64) -> SegmentEnd<'a>;
+
+    /// Checks that this cluster's store has the records from `offset` up to `end`, in that history.
+    fn confirm<'a>(&'a self, partition: &'a Partition, offset: i64, end: &'a RemoteEnd) -> Confirmation<'a>;
 
     /// Notes that a tiered log has rolled, was cut, rebuilt or moved, has a new start, or has segments
     /// that wait for their confirmation. It must not block.

@@ -85,11 +85,24 @@ impl Rebuilder {
         Err(problem)
     }
 
+    /// Records that are still on a disk may be skipped only if the store has them. After a
+    /// reassignment, this replica's disk is the only one.
+    async fn confirm_skipped(&self, leader: &Leader, last_offset: i64, end: &RemoteEnd) -> Result<(), String> {
+        let (_, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
+        if last_offset < local_start {
+            return Ok(());
+        }
+        let (_, start) = leader.offset(EARLIEST_TIMESTAMP).await?;
+        let own = leader.partition.log().ok().filter(|log| log.size_bytes() > 0).map(|log| log.local_log_start_offset());
+        self.remote.confirm(&leader.partition, own.map_or(local_start, |own| own.min(local_start)).max(start), end).await
+    }
+
     /// Returns the end of the segment with this record, if all of that is in the leader's history.
     async fn end_at(&self, leader: &Leader, epoch: i32, offset: i64) -> Result<RemoteEnd, String> {
         let end = self.remote.segment_end(&leader.partition, epoch, offset).await?;
         let end = end.ok_or_else(|| format!("no remote segment with offset {offset} of leader epoch {epoch} is listed"))?;
         let last_epoch = end.epochs()?.last().map_or(-1, |&(epoch, _)| epoch);
+        self.confirm_skipped(leader, offset, &end).await?;
         match leader.end_of(last_epoch).await? {
             (found, its_end) if found == last_epoch && its_end >= end.next_offset => Ok(end),
             _ => Err(format!("the remote segment with offset {offset} ends with records that the leader lacks; waiting for the next one")),

@@ -44,7 +44,8 @@ fn copied<'a>(flow: &'a Flow, entries: &'a [ConfigEntry]) -> impl Iterator<Item 
 }
 
 fn keep_tiered(wanted: &mut Wanted, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) {
-    let is_tiered = |entries: &[ConfigEntry]| own_value(entries, "remote.storage.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    let is_tiered =
+        |entries: &[ConfigEntry]| own_value(entries, "remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
     match copy {
         _ if is_tiered(source) => {}
         Some(copy) if is_tiered(copy) => wanted.retain(|name, _| !name.starts_with("remote.") && !name.starts_with("local.retention.")),

@@ -33,7 +33,7 @@ pub fn validate_topic(
     if flag("remote.storage.enable") {
         remote_storage(&values, remote_storage_system, flag("remote.log.copy.disable"))?;
     } else {
-        let was_enabled = existing.get("remote.storage.enable").is_some_and(|text| text.eq_ignore_ascii_case("true"));
+        let was_enabled = existing.get("remote.storage.enable").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
         if was_enabled && !flag("remote.log.delete.on.disable") {
             return Err(ConfigError::InvalidConfiguration(
                 "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and turn to \

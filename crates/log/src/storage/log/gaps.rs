@@ -15,6 +15,20 @@ impl Log {
         (!self.may_be_compacted() && gap.end > self.log_start_offset() && gap.end < self.log_end_offset()).then_some(gap)
     }
 
+    /// Returns whether a read from `offset` would pass over a gap whose records the store may have.
+    #[doc(hidden)]
+    pub fn is_in_unchecked_gap(&self, offset: i64) -> bool {
+        if !self.has_unchecked_gaps() || self.config().cleanup_policy.compact {
+            return false;
+        }
+        let Some((segment, next)) = self.floor_segment(offset).zip(self.higher_segment(offset)) else { return false };
+        next.base_offset() > self.explained_to() && segment.read_next_offset().is_ok_and(|end| end <= offset)
+    }
+
+    fn explained_to(&self) -> i64 {
+        self.cleaning.cleaned_to().unwrap_or(0).max(self.log_start_offset())
+    }
+
     pub(super) fn may_be_compacted(&self) -> bool {
         self.config().cleanup_policy.compact || self.cleaning.cleaned_to().is_some()
     }
@@ -26,7 +40,7 @@ impl Log {
         if self.config().cleanup_policy.compact {
             return Ok(Vec::new());
         }
-        let explained_to = self.cleaning.cleaned_to().unwrap_or(0).max(self.log_start_offset());
+        let explained_to = self.explained_to();
         let mut gaps = Vec::new();
         for pair in self.all_segments().windows(2).filter(|pair| pair[1].base_offset() > explained_to) {
             let end = self.note(pair[0].read_next_offset().and_then(|end| pair[0].release_files().map(|()| end)))?;

@@ -91,6 +91,8 @@ struct State {
     /// No replica can repair the log, so damaged segments leave the disk once they are uploaded.
     sheds_damage: bool,
     is_frozen: bool,
+    /// The gaps between the local segments were compared with the store.
+    has_checked_gaps: bool,
 }
 
 impl Tier {
@@ -195,6 +197,17 @@ impl Log {
     /// Returns the log start offset, or the earlier one that holds if the log turns out to be tiered.
     pub(in crate::storage) fn earliest_start(&self) -> i64 {
         self.tier.get().earlier_start.unwrap_or_else(|| self.log_start_offset())
+    }
+
+    #[doc(hidden)]
+    pub fn has_unchecked_gaps(&self) -> bool {
+        let tier = self.tier.get();
+        tier.config.is_some() && !tier.has_checked_gaps
+    }
+
+    #[doc(hidden)]
+    pub fn note_checked_gaps(&self) {
+        self.tier.lock().has_checked_gaps = true;
     }
 
     /// Returns the entry for `log-start-offset-checkpoint`, unless the first segment's name says it.

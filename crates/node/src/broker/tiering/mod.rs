@@ -22,7 +22,7 @@ use std::time::Duration;
 use ottla_log::internal::tier::History;
 use ottla_remote::list::{SegmentList, Span, View};
 use ottla_remote::records::{Event, SegmentState};
-use ottla_remote::{ListedSegment, RemoteStorage, SegmentMetadata};
+use ottla_remote::{ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
 use ottla_wire::internal::Backoff;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
@@ -111,7 +111,7 @@ impl Tier {
 
 impl Tiering {
     pub(crate) fn new(tier: Arc<Tier>, parts: TieringParts) -> Arc<Tiering> {
-        Arc::new(Tiering {
+        let tiering = Arc::new(Tiering {
             metadata_topic: OwnTopics::new(&parts, tier.settings.client.clone()),
             ownership: Ownership::new(OwnTopics::new(&parts, None), parts.cluster_id),
             clock: Arc::clone(&parts.replicas.host().clock),
@@ -123,7 +123,9 @@ impl Tiering {
             warnings: Warnings::default(),
             tiered: Mutex::default(),
             tier,
-        })
+        });
+        tiering.tier.running.get_or_init(|| Arc::downgrade(&tiering));
+        tiering
     }
 
     pub(crate) fn storage(&self) -> &RemoteStorage {
@@ -211,6 +213,20 @@ impl Tiering {
     /// paused or cut off thus learns of it before it deletes.
     async fn catch_up_with_controller(&self) -> Result<(), String> {
         if self.controller.confirm_current().await { Ok(()) } else { Err("the active controller does not answer".to_owned()) }
+    }
+
+    /// Returns how many of the first spans the store has, and what is wrong with the next.
+    async fn confirm(&self, spans: &[Span]) -> (usize, Result<(), RemoteError>) {
+        let mut found = 0;
+        for some in spans.chunks(AT_ONCE) {
+            for result in side_by_side((0..some.len()).collect(), |at: usize| self.storage().confirm(&some[at].segment)).await {
+                if result.is_err() {
+                    return (found, result);
+                }
+                found += 1;
+            }
+        }
+        (found, Ok(()))
     }
 
     /// Brings segments of one partition into a state.

@@ -112,8 +112,6 @@ struct Memory {
     swept_uploads: u64,
     /// The role in which the last sweep was made.
     swept_as: Option<Role>,
-    /// The gaps between the local segments were compared with the store.
-    has_checked_gaps: bool,
     due_ms: Option<u64>,
     /// The last stable offset for which the next upload waits.
     awaited_offset: Option<i64>,

@@ -2,16 +2,17 @@
 //! logs, and serves followers that continue from the store. It does not know the replicas, which own it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use ottla_log::internal::tier::RemoteEnd;
+use ottla_remote::list::View;
 use ottla_remote::{IndexType, RemoteError, SegmentMetadata};
 use tokio::sync::Notify;
 
 use super::lists::Lists;
 use super::marker_searches::MarkerSearches;
 use super::status::TopicCounters;
-use super::{key_of, locked, text};
+use super::{Tiering, key_of, locked, text};
 use crate::broker::config::tiering::TieringConfig;
 use crate::common::random::Random;
 use crate::common::topic_partition::TopicPartition;
@@ -20,12 +21,13 @@ use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{ConfigResourceType, MetadataImage, TopicImage};
 use crate::metadata::publisher::Publisher;
 use crate::replication::partition::Partition;
-use crate::replication::tier::{RemoteTier, SegmentEnd, is_tiered};
+use crate::replication::tier::{Confirmation, RemoteTier, SegmentEnd, is_tiered};
 
 pub(crate) struct Tier {
     pub(super) settings: TieringConfig,
     pub(super) lists: Lists,
     pub(super) news: News,
+    pub(super) running: OnceLock<Weak<Tiering>>,
     pub(crate) marker_searches: MarkerSearches,
     counters: Mutex<BTreeMap<String, TopicCounters>>,
 }
@@ -68,6 +70,7 @@ impl Tier {
             settings,
             lists: Lists::default(),
             news: News::default(),
+            running: OnceLock::new(),
             marker_searches: MarkerSearches::default(),
             counters: Mutex::default(),
         })
@@ -107,6 +110,20 @@ impl RemoteTier for Tier {
                 counters.rebuild_errors += u64::from(end.is_err());
             });
             end.map(Some).map_err(text)
+        })
+    }
+
+    fn confirm<'a>(&'a self, partition: &'a Partition, offset: i64, end: &'a RemoteEnd) -> Confirmation<'a> {
+        Box::pin(async move {
+            let tiering = self.running.get().and_then(Weak::upgrade).ok_or("this broker is not running")?;
+            tiering.check_store(false).await?;
+            let (epochs, log_end_offset) = (&end.epochs()?, end.next_offset);
+            let spans = self.lists.with(key_of(partition), |list| {
+                let view = View { list, epochs, log_start_offset: offset, local_log_start_offset: offset, log_end_offset, without: &[] };
+                view.covering(offset..log_end_offset)
+            })?;
+            let spans = spans.ok_or_else(|| format!("not all records from offset {offset} on are listed as uploaded"))?;
+            tiering.confirm(&spans).await.1.map_err(text)
         })
     }
 

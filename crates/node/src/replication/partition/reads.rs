@@ -182,6 +182,10 @@ impl<L: ReplicaLog> Partition<L> {
                 });
             }
         }
+        // A follower has compared its gaps with the leader before it joined the ISR.
+        if log.is_in_unchecked_gap(params.fetch_offset) && self.is_leader() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         match log.read(params.fetch_offset, params.max_bytes, params.min_one_message, params.isolation) {
             Ok(info) => Ok(FetchOutcome::Data(info)),
             Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset })

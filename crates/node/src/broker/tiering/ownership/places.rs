@@ -21,7 +21,7 @@ use crate::metadata::image::{BrokerRegistration, MetadataImage};
 /// brokers then see it in the registration, which has no field to spare.
 pub(crate) fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
     let path = metadata_dir.canonicalize().unwrap_or_else(|_| metadata_dir.to_owned());
-    // Not every file system has this time. An inode's number is no substitute, because some change it.
+    // Not every file system has this time. The inode cannot stand in, because some renumber it.
     let created = path.metadata().and_then(|it| it.created()).ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
     let checksum = crc32c::crc32c(format!("{} {}", path.display(), created.unwrap_or_default().as_nanos()).as_bytes());
     let (high, low) = random.halves();

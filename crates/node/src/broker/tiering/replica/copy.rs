@@ -9,8 +9,7 @@ use ottla_remote::records::SegmentState;
 use ottla_remote::{AbortedTxn, RemoteError, SegmentData, SegmentMetadata};
 
 use super::{Round, SEARCHES};
-use crate::broker::side_by_side::side_by_side;
-use crate::broker::tiering::{AT_ONCE, locked, new_id, text};
+use crate::broker::tiering::{locked, new_id, text};
 use crate::common::file_slice::FileSlice;
 
 const CUSTOM_METADATA_MAX_BYTES: &str = "remote.log.metadata.custom.metadata.max.bytes";
@@ -172,18 +171,8 @@ impl Round<'_> {
         outcome.map_err(text)
     }
 
-    /// Returns how many of the first spans the store has, and what is wrong with the next.
     pub(super) async fn confirm(&self, spans: &[Span]) -> (usize, Result<(), RemoteError>) {
-        let mut found = 0;
-        for some in spans.chunks(AT_ONCE) {
-            for result in side_by_side((0..some.len()).collect(), |at: usize| self.tiering.storage().confirm(&some[at].segment)).await {
-                if result.is_err() {
-                    return (found, result);
-                }
-                found += 1;
-            }
-        }
-        (found, Ok(()))
+        self.tiering.confirm(spans).await
     }
 }
 

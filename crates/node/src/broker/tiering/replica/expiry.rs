@@ -26,6 +26,9 @@ impl Round<'_> {
     async fn start_by_retention(&mut self) -> Result<i64, String> {
         let config = self.log.config();
         if !config.cleanup_policy.delete {
+            if config.cleanup_policy.compact {
+                return Err("the brokers' default cleanup.policy is compact, which tiering forbids; set delete on the topic".to_owned());
+            }
             return Ok(self.history.log_start_offset);
         }
         if config.retention_bytes >= 0 {

@@ -70,10 +70,11 @@ impl Round<'_> {
         (stored, unreadable)
     }
 
-    /// A local segment that was lost with its indexes looks like former compaction, so readers skip it.
-    /// If the store has records there, the disk gives up all before them.
+    /// A local segment that was lost with its indexes looks like former compaction, so readers wait
+    /// there for this check. If the store has records in the gap, the disk gives up all before them.
     async fn shed_gaps(&mut self) -> Result<(), String> {
-        if self.memory.has_checked_gaps || self.highest_remote_offset < self.history.local_log_start_offset {
+        if !self.log.has_unchecked_gaps() || self.highest_remote_offset < self.history.local_log_start_offset {
+            self.log.note_checked_gaps();
             return Ok(());
         }
         let (tiering, log) = (self.tiering, Arc::clone(&self.log));
@@ -92,7 +93,7 @@ impl Round<'_> {
                 break;
             }
         }
-        self.memory.has_checked_gaps = true;
+        self.log.note_checked_gaps();
         self.look()
     }
 
