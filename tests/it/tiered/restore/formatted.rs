@@ -15,7 +15,7 @@ use crate::tiered::fixture::{Tiered, wait_until};
 fn lost_cluster(tiered: &mut Tiered) -> (Uuid, BTreeMap<i64, i64>) {
     tiered.create("t", "1:2", &[]);
     tiered.produce("t", 0..25);
-    tiered.create("state", "1:2", &[&COMPACTED[..], &["unclean.leader.election.enable=true", "internal.segment.bytes=2000000"]].concat());
+    tiered.create("state", "1:2", &[&COMPACTED[..], &["unclean.leader.election.enable=true"]].concat());
     let clients = Clients::of(tiered.bootstrap());
     let state = clients.write("state", 0..70, true);
     clients.commit("readers", "state", 60);

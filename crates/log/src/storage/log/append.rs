@@ -232,7 +232,8 @@ impl Log {
             size_bytes,
             duplicate: false,
         };
-        if size_bytes as u64 > config.segment_bytes.max(0) as u64 {
+        // Differs: a follower of Kafka stalls on a fetch from a larger segment, as a restore makes them.
+        if size_bytes as u64 > config.segment_bytes.max(0) as u64 && origin != AppendOrigin::Replication {
             return Err(AppendError::RecordListTooLarge(format!(
                 "Message batch size is {size_bytes} bytes in append to partition {}, which exceeds the maximum configured segment size of {}.",
                 self.topic_partition, config.segment_bytes
