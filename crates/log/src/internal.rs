@@ -22,7 +22,7 @@ pub mod damage {
 
 /// What tiered storage exchanges with a log.
 pub mod tier {
-    pub use crate::storage::log::continuation::RemoteEnd;
+    pub use crate::storage::log::continuation::{RemoteEnd, epochs_ascend, remote_epochs};
     pub use crate::storage::log::tier::{History, TierConfig};
     pub use crate::storage::log::upload::{LocalSegment, SegmentUpload};
     pub use crate::storage::txn_index::AbortedTxn as Aborted;

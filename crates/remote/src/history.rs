@@ -92,6 +92,18 @@ impl History {
         (history.end_offset() == newest.end_offset + 1).then_some(history)
     }
 
+    /// Returns the history without the records before `offset`, unless none is left.
+    pub(crate) fn starting_at(mut self, offset: i64) -> Option<History> {
+        if offset <= self.start_offset() {
+            return Some(self);
+        }
+        let newest = self.segments.last().filter(|last| offset <= last.end_offset)?.clone();
+        self.leader_epochs.drain(..self.leader_epochs.partition_point(|(_, start)| *start <= offset).saturating_sub(1));
+        self.leader_epochs.first_mut()?.1 = offset;
+        self.segments.append(&mut self.others);
+        History::new(&newest, self.leader_epochs, self.segments)
+    }
+
     /// Returns the offsets at which a segment has the records of this history.
     pub fn offsets_of(&self, segment: &SegmentMetadata) -> Range<i64> {
         let (ours, theirs) = (&self.leader_epochs, &segment.leader_epochs);

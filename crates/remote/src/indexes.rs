@@ -2,6 +2,7 @@
 //! what a broker would repair in its own files.
 
 use bytes::Bytes;
+use ottla_log::internal::tier::remote_epochs;
 use ottla_log::storage::inspect::{IndexEntry, OffsetPosition, TimestampOffset, snapshot_producers};
 
 use crate::segment::{AbortedTxn, IndexType};
@@ -53,21 +54,8 @@ fn last_where<E: IndexEntry<SIZE>, const SIZE: usize>(index: &[u8], base_offset:
 
 /// Parses a leader epoch checkpoint.
 pub(crate) fn leader_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, String> {
-    let entry = |line: &str| -> Option<(i32, i64)> {
-        let (epoch, offset) = line.split_once(' ')?;
-        Some((epoch.parse().ok()?, offset.parse().ok()?))
-    };
-    let parse = || {
-        let mut lines = str::from_utf8(bytes).ok().filter(|text| text.ends_with('\n'))?.lines();
-        let (version, count) = (lines.next()?, lines.next()?.parse::<usize>().ok()?);
-        let epochs = lines.map(entry).collect::<Option<Vec<_>>>()?;
-        (version == "0" && count == epochs.len() && are_ascending(&epochs)).then_some(epochs)
-    };
-    parse().ok_or_else(|| "the leader epoch checkpoint is malformed".to_owned())
-}
-
-pub(crate) fn are_ascending(epochs: &[(i32, i64)]) -> bool {
-    epochs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1)
+    // The cause may quote a line of any length.
+    remote_epochs(bytes).map_err(|_| "the leader epoch checkpoint is malformed".to_owned())
 }
 
 /// Parses a transaction index, whose entries are in the order of their markers.

@@ -176,6 +176,26 @@ impl SegmentList {
         }
     }
 
+    /// Returns a copy in which these whole segments of the store are finished, unless they have expired.
+    pub fn with_stored(&self, stored: &[SegmentMetadata]) -> SegmentList {
+        let mut list = self.clone();
+        for segment in stored.iter().filter(|it| it.end_offset >= self.deleted_below()) {
+            list.apply(&Event::new(segment, SegmentState::CopyStarted));
+            list.apply(&Event::new(segment, SegmentState::CopyFinished));
+        }
+        list
+    }
+
+    /// Returns the offset after the last finished segment that a leader has begun to delete, or 0.
+    pub fn deleted_below(&self) -> i64 {
+        self.deleted.last().map_or(0, |deleted| deleted.end)
+    }
+
+    /// Returns whether a segment in any state begins before `offset`.
+    pub fn begins_before(&self, offset: i64) -> bool {
+        self.entries.iter().any(|entry| entry.start_offset < offset)
+    }
+
     /// Returns the topic's name, which is empty if no segment was ever added.
     pub fn topic(&self) -> &str {
         &self.topic

@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_log::internal::tier::epochs_ascend;
 
 use crate::chunks::{self, ChunkIndex, MAX_CHUNKS, Stored};
 use crate::segment::{AbortedTxn, SegmentMetadata};
@@ -150,7 +151,7 @@ impl Manifest {
             txn_index_empty: index_sizes[4] == 0,
         };
         require((0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX, "its offsets are impossible")?;
-        require(indexes::are_ascending(&segment.leader_epochs), "its leader epochs are out of order")?;
+        require(epochs_ascend(&segment.leader_epochs), "its leader epochs are out of order")?;
         Ok(Manifest { segment, chunks, index_sizes, encryption, additions })
     }
 }

@@ -1,6 +1,7 @@
 //! Tiered storage on real nodes.
 
 mod buckets;
+mod elections;
 mod expiry;
 pub(crate) mod fixture;
 mod formats;

@@ -4,9 +4,11 @@ use ottla::protocol::error_code::ErrorCode;
 
 use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, wait_until};
 
-const KEEPS_ALL: &str = "local.retention.bytes=-2";
+pub(super) const KEEPS_ALL: &str = "local.retention.bytes=-2";
+/// A follower waits for the store for a part of this time, and then copies from its leader.
+pub(super) const ALWAYS_SKIPS: &str = "replica.lag.time.max.ms=600000";
 
-fn await_isr(tiered: &Tiered, topic: &str, isr: &[i32]) {
+pub(super) fn await_isr(tiered: &Tiered, topic: &str, isr: &[i32]) {
     let is_it = |found: Vec<i32>| found.len() == isr.len() && isr.iter().all(|id| found.contains(id));
     wait_until(&format!("the ISR of {topic} is {isr:?}"), || tiered.partition(topic).is_some_and(|it| is_it(it.isr_nodes)));
 }
@@ -15,14 +17,14 @@ fn await_offline(tiered: &Tiered, topic: &str, offline: &[i32]) {
     wait_until(&format!("{offline:?} of {topic} are offline"), || tiered.partition(topic).is_some_and(|it| it.offline_replicas == offline));
 }
 
-fn reassign(tiered: &Tiered, replicas: &[i32]) {
+pub(super) fn reassign(tiered: &Tiered, replicas: &[i32]) {
     let path = tiered.dir.path().join("plan.json");
     std::fs::write(&path, format!(r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":{replicas:?}}}]}}"#))
         .expect("written");
     tiered.tool(&format!("kafka-reassign-partitions --execute --reassignment-json-file {}", path.display()));
 }
 
-fn stop(tiered: &mut Tiered, id: usize) {
+pub(super) fn stop(tiered: &mut Tiered, id: usize) {
     assert_eq!(tiered.take(id).terminate(), Some(0));
 }
 
@@ -52,7 +54,7 @@ fn a_new_replica_continues_at_the_leaders_local_start_and_then_serves_all_epochs
 
 #[test]
 fn a_new_replica_skips_the_uploads_and_its_leader_uploads_the_rest() {
-    let tiered = Tiered::start(2, &[]);
+    let tiered = Tiered::start(2, &[ALWAYS_SKIPS]);
     tiered.create("t", "1", &[KEEPS_ALL]);
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
@@ -64,7 +66,7 @@ fn a_new_replica_skips_the_uploads_and_its_leader_uploads_the_rest() {
 
 #[test]
 fn only_a_follower_that_is_far_behind_gives_up_its_records() {
-    let mut tiered = Tiered::start(2, &[]);
+    let mut tiered = Tiered::start(2, &[ALWAYS_SKIPS]);
     tiered.create("t", "1:2", &[KEEPS_ALL]);
     tiered.produce("t", 0..18);
     tiered.await_offset("t", LATEST_TIERED, 9);
@@ -287,7 +289,7 @@ fn a_follower_leaves_its_gap_to_the_store_and_keeps_the_rest() {
 #[test]
 fn a_replica_copies_what_it_has_skipped_when_tiering_is_switched_off() {
     for is_away in [false, true] {
-        let mut tiered = Tiered::start(2, &[]);
+        let mut tiered = Tiered::start(2, &[ALWAYS_SKIPS]);
         tiered.create("t", "1", &[KEEPS_ALL]);
         tiered.produce("t", 0..35);
         tiered.await_offset("t", LATEST_TIERED, 29);

@@ -32,6 +32,7 @@ pub mod load_progress;
 mod loader;
 pub mod log;
 pub mod log_dirs;
+mod lost_end;
 pub mod meta_properties;
 #[cfg(test)]
 mod model;

@@ -185,7 +185,7 @@ impl Fetchers {
     }
 
     pub(super) fn tier_with(&self, remote: Arc<dyn RemoteTier>) {
-        let _ = self.context.rebuilder.set(Rebuilder::new(remote));
+        let _ = self.context.rebuilder.set(Rebuilder::new(remote, self.context.host.max_lag_ms));
     }
 
     /// Has each partition fetched from its present leader, if it follows one. Called after every
@@ -235,9 +235,14 @@ impl Fetchers {
         }
     }
 
-    /// Sends one fetch to a broker, over a connection on which no fetcher waits.
+    /// Returns a connection to a broker on which no fetcher waits.
+    pub(super) async fn spare_connection(&self, broker_id: i32) -> Result<Connection, String> {
+        self.context.connection(broker_id, u32::MAX).await
+    }
+
+    /// Sends one fetch to a broker.
     pub(crate) async fn fetch_once(&self, broker_id: i32, request: &FetchRequest) -> Result<FetchResponse, String> {
-        let connection = self.context.connection(broker_id, u32::MAX).await?;
+        let connection = self.spare_connection(broker_id).await?;
         connection.send(request).await.map_err(|error| error.to_string())
     }
 

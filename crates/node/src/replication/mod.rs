@@ -32,6 +32,7 @@ pub mod isr_changes;
 pub mod leader;
 pub mod leader_session;
 pub mod partition;
+pub(crate) mod peer_offsets;
 pub mod replica_log;
 pub mod replicas;
 #[cfg(test)]

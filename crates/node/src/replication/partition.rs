@@ -51,6 +51,7 @@ pub use isr::AcceptedIsr;
 pub use reads::{FetchOutcome, FetchParams};
 use state_lock::StateLock;
 use syncs::SyncState;
+pub(crate) use tiering::Inheritance;
 use tiering::Standing;
 
 /// Why a partition refused an append.
@@ -501,8 +502,9 @@ impl<L: ReplicaLog> State<L> {
                 self.deposed_ms = Some(host.clock.monotonic_ms());
             }
             self.followers = None;
-            return Ok(());
+            return self.keep_standing();
         };
+        log.set_lost_end(false)?;
         let is_new_leader = self.leading_since.is_none();
         let log_end_offset = log.log_end_offset();
         let begins_epoch = log.latest_epoch().is_none_or(|epoch| epoch < registration.leader_epoch);

@@ -49,6 +49,10 @@ pub trait ReplicaLog {
         false
     }
     #[doc(hidden)]
+    fn set_lost_end(&self, _has_lost_end: bool) -> Result<(), StorageError> {
+        Ok(())
+    }
+    #[doc(hidden)]
     fn is_tiered(&self) -> bool {
         false
     }
@@ -89,6 +93,10 @@ impl ReplicaLog for Log {
 
     fn has_lost_end(&self) -> bool {
         self.has_lost_end()
+    }
+
+    fn set_lost_end(&self, has_lost_end: bool) -> Result<(), StorageError> {
+        self.set_lost_end(has_lost_end)
     }
 
     fn local_log_start_offset(&self) -> i64 {

@@ -13,6 +13,8 @@
 //! - No empty log takes the place of one that may lie in an offline directory.
 
 mod changes;
+mod peers;
+mod switch_off;
 mod tiers;
 mod upload_room;
 
@@ -264,7 +266,7 @@ impl Replicas {
         let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
         let config = (self.log_configs)(image, &topic_partition.topic);
         let Ok(log) = self.log_dirs.create(topic_partition, partition.topic_id(), assigned, config) else { return false };
-        self.set_tier_config(&log, self.tier_config(image, &topic_partition.topic));
+        self.tier_new_log(&log, self.tier_config(image, &topic_partition.topic), &partition.registration());
         info!("created the log of {topic_partition}");
         partition.set_online(log);
         self.share_syncs(partition);
@@ -373,6 +375,10 @@ impl Replicas {
             topics.get(&topic.name).filter(|hosted| hosted.id == topic.id).and_then(|hosted| hosted.partitions.get(&index).cloned())
         };
         if let Some(partition) = existing {
+            // A replica that learns of its election and of this change at once has not led at the change.
+            if partition.log().is_ok_and(|log| log.is_tiered()) && self.tier_config(image, &topic.name).is_none() {
+                self.configure_tier(&partition, image);
+            }
             partition.update(registration);
             return Some(partition);
         }
@@ -413,7 +419,7 @@ impl Replicas {
         image: &MetadataImage,
     ) -> Option<Arc<Log>> {
         let tier_config = self.tier_config(image, &topic.name);
-        if self.tier_or_refuse(topic, topic_partition, tier_config) {
+        if self.tier_or_refuse(topic, topic_partition, tier_config, false) {
             return None;
         }
         let assigned = assigned_directory(registration, self.host.broker_id);
@@ -433,6 +439,7 @@ impl Replicas {
             return None;
         }
         let config = (self.log_configs)(image, &topic.name);
+        let is_kept = self.log_dirs.log(topic_partition).is_some_and(|log| log.topic_id().is_none_or(|id| id == topic.id));
         let created = match self.log_dirs.create(topic_partition, topic.id, assigned, Arc::clone(&config)) {
             Err(LogDirsError::InconsistentTopicId { found, wanted, .. }) => {
                 warn!("the log of {topic_partition} belongs to an older topic of that name ({found}, not {wanted}); setting it aside");
@@ -441,8 +448,12 @@ impl Replicas {
             result => result,
         };
         match created {
-            Ok(log) => {
+            Ok(log) if is_kept => {
                 self.set_tier_config(&log, tier_config);
+                Some(log)
+            }
+            Ok(log) => {
+                self.tier_new_log(&log, tier_config, registration);
                 Some(log)
             }
             Err(failure) => {

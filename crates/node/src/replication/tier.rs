@@ -35,3 +35,8 @@ pub(crate) fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
         && !topic_name::is_internal(topic)
         && !ottla_remote::records::is_own_topic(topic)
 }
+
+/// Switching tiering off needs this config, so it still shows after a restart.
+pub(crate) fn may_be_switched_off(image: &MetadataImage, topic: &str) -> bool {
+    image.configs.value(&ConfigResource::topic(topic), "remote.log.delete.on.disable").is_some()
+}

@@ -12,17 +12,18 @@ use ottla_log::internal::tier::RemoteEnd;
 use tokio::sync::Semaphore;
 
 use super::partition::Partition;
+use super::peer_offsets::{answer, list_offset};
 use super::tier::RemoteTier;
 use crate::client::conn::Connection;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use crate::protocol::messages::OffsetForLeaderEpochRequest;
 use crate::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use crate::protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use crate::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP};
 
 const REBUILDS_AT_ONCE: usize = 32;
-/// How long a follower that could copy from its leader waits for the store.
-const SKIP_TIMEOUT: Duration = Duration::from_secs(5);
+/// A follower that could copy from its leader waits for the store for this part of
+/// `replica.lag.time.max.ms`, so that it stays in the ISR.
+const SKIP_PARTS: u64 = 6;
+const LIST_PAUSE: Duration = Duration::from_millis(50);
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a follower turns to the store.
@@ -41,15 +42,17 @@ pub(crate) type Outcome = Result<bool, String>;
 pub(super) struct Rebuilder {
     remote: Arc<dyn RemoteTier>,
     turns: Semaphore,
+    skip_timeout: Duration,
 }
 
 impl Rebuilder {
-    pub(super) fn new(remote: Arc<dyn RemoteTier>) -> Rebuilder {
-        Rebuilder { remote, turns: Semaphore::new(REBUILDS_AT_ONCE) }
+    pub(super) fn new(remote: Arc<dyn RemoteTier>, max_lag_ms: u64) -> Rebuilder {
+        let skip_timeout = Duration::from_millis(max_lag_ms / SKIP_PARTS).min(REBUILD_TIMEOUT);
+        Rebuilder { remote, turns: Semaphore::new(REBUILDS_AT_ONCE), skip_timeout }
     }
 
     pub(super) async fn rebuild(&self, leader: Leader, cause: Cause) -> Outcome {
-        let limit = if cause == Cause::Moved { REBUILD_TIMEOUT } else { SKIP_TIMEOUT };
+        let limit = if cause == Cause::Moved { REBUILD_TIMEOUT } else { self.skip_timeout };
         let found = tokio::time::timeout(limit, async { (self.turns.acquire().await, self.find_end(&leader, cause).await) });
         let (_turn, end) = found.await.map_err(|_| format!("the store or its list of segments has not answered within {limit:?}"))?;
         let Some(end) = end? else { return Ok(false) };
@@ -62,7 +65,16 @@ impl Rebuilder {
         let last_uploaded = leader.offset(LATEST_TIERED_TIMESTAMP).await;
         if let Cause::Behind(worthwhile) = cause {
             let (epoch, offset) = last_uploaded?;
-            return if offset >= worthwhile { self.end_at(leader, epoch, offset).await.map(Some) } else { Ok(None) };
+            if offset < worthwhile {
+                return Ok(None);
+            }
+            // The leader's list is a moment ahead of this broker's.
+            loop {
+                if let Some(end) = self.end_at(leader, epoch, offset).await? {
+                    return Ok(Some(end));
+                }
+                tokio::time::sleep(LIST_PAUSE).await;
+            }
         }
         let (mut epoch, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
         if epoch > 0 {
@@ -78,7 +90,8 @@ impl Rebuilder {
         let mut problem = String::new();
         for (epoch, offset) in places {
             match self.end_at(leader, epoch, offset).await {
-                Ok(end) => return Ok(Some(end)),
+                Ok(Some(end)) => return Ok(Some(end)),
+                Ok(None) => problem = format!("no remote segment with offset {offset} of leader epoch {epoch} is listed"),
                 Err(found) => problem = found,
             }
         }
@@ -97,14 +110,14 @@ impl Rebuilder {
         self.remote.confirm(&leader.partition, own.map_or(local_start, |own| own.min(local_start)).max(start), end).await
     }
 
-    /// Returns the end of the segment with this record, if all of that is in the leader's history.
-    async fn end_at(&self, leader: &Leader, epoch: i32, offset: i64) -> Result<RemoteEnd, String> {
-        let end = self.remote.segment_end(&leader.partition, epoch, offset).await?;
-        let end = end.ok_or_else(|| format!("no remote segment with offset {offset} of leader epoch {epoch} is listed"))?;
+    /// Returns the end of the segment with this record, if one is listed. All of it must be in the
+    /// leader's history.
+    async fn end_at(&self, leader: &Leader, epoch: i32, offset: i64) -> Result<Option<RemoteEnd>, String> {
+        let Some(end) = self.remote.segment_end(&leader.partition, epoch, offset).await? else { return Ok(None) };
         let last_epoch = end.epochs()?.last().map_or(-1, |&(epoch, _)| epoch);
         self.confirm_skipped(leader, offset, &end).await?;
         match leader.end_of(last_epoch).await? {
-            (found, its_end) if found == last_epoch && its_end >= end.next_offset => Ok(end),
+            (found, its_end) if found == last_epoch && its_end >= end.next_offset => Ok(Some(end)),
             _ => Err(format!("the remote segment with offset {offset} ends with records that the leader lacks; waiting for the next one")),
         }
     }
@@ -121,13 +134,8 @@ pub(super) struct Leader {
 impl Leader {
     /// Returns the epoch and the offset that a special timestamp stands for.
     async fn offset(&self, timestamp: i64) -> Result<(i32, i64), String> {
-        let name = self.partition.topic_partition();
-        let asked =
-            ListOffsetsPartition { partition_index: name.partition, current_leader_epoch: self.epoch, timestamp, ..Default::default() };
-        let topics = vec![ListOffsetsTopic { name: name.topic.clone(), partitions: vec![asked], ..Default::default() }];
-        let request = ListOffsetsRequest { replica_id: self.replica_id, topics, ..Default::default() };
-        let response = self.connection.send(&request).await.map_err(|error| error.to_string())?;
-        answer(response.topics.first().and_then(|it| it.partitions.first()).map(|it| (it.error_code, it.leader_epoch, it.offset)))
+        let found = list_offset(&self.connection, self.partition.topic_partition(), self.replica_id, self.epoch, timestamp).await;
+        found.map_err(|problem| format!("the leader {problem}"))
     }
 
     /// Returns the leader's largest epoch that is not above `leader_epoch`, and where it ends.
@@ -138,17 +146,7 @@ impl Leader {
         let topics = vec![OffsetForLeaderTopic { topic: name.topic.clone(), partitions: vec![asked], ..Default::default() }];
         let request = OffsetForLeaderEpochRequest { replica_id: self.replica_id, topics, ..Default::default() };
         let response = self.connection.send(&request).await.map_err(|error| error.to_string())?;
-        answer(response.topics.first().and_then(|it| it.partitions.first()).map(|it| (it.error_code, it.leader_epoch, it.end_offset)))
-    }
-}
-
-fn answer(found: Option<(i16, i32, i64)>) -> Result<(i32, i64), String> {
-    let (code, epoch, offset) = found.ok_or("the leader's response lacks the partition")?;
-    match ErrorCode::from_code(code) {
-        ErrorCode::None => Ok((epoch, offset)),
-        ErrorCode::TopicAuthorizationFailed => {
-            Err("the leader does not say its offsets; give the brokers Describe on the topic".to_owned())
-        }
-        error => Err(format!("the leader responds with {}", error.name())),
+        let found = response.topics.first().and_then(|it| it.partitions.first());
+        answer(found.map(|it| (it.error_code, it.leader_epoch, it.end_offset))).map_err(|problem| format!("the leader {problem}"))
     }
 }

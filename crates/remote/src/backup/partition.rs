@@ -13,7 +13,7 @@ use super::cluster::{Backup, Position};
 use super::format::stored;
 use super::logs::{Index, Producer};
 use super::store::{Result, Store, current, failed, side_by_side};
-use crate::{History, IndexType, ListedSegment, RemoteError, SegmentMetadata};
+use crate::{History, IndexType, ListedSegment, LogStarts, RemoteError, SegmentMetadata};
 
 /// More elections than the old cluster can have held since its last backup.
 const EPOCH_STEP: i32 = 1_000_000;
@@ -222,7 +222,11 @@ impl RestoredPartition {
         let storage = &store.storage;
         let mut listed = storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
         listed.retain(|segment| segment.is_whole);
-        let Some(first) = listed.first() else { return Ok(()) };
+        let starts = LogStarts::read(storage, self.topic_id, self.partition).await?;
+        let Some(first) = listed.first() else {
+            self.log_start_offset = self.log_start_offset.max(starts.of(&[]));
+            return Ok(());
+        };
         self.lacks(
             self.log_start_offset..first.start_offset.min(position.high_watermark),
             "they have expired since the backup, or are lost",
@@ -260,6 +264,7 @@ impl RestoredPartition {
             });
         }
         self.leader_epoch = self.leader_epoch.max(last_epoch(&history));
+        self.log_start_offset = self.log_start_offset.max(starts.of(&history.leader_epochs));
         self.end_offset = history.end_offset();
         self.complete_until_ms = last.max_timestamp_ms.min(last.event_timestamp_ms);
         self.tiered = Some((epochs, snapshot));

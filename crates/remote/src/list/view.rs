@@ -199,11 +199,7 @@ impl<'a> View<'a> {
     /// segment of the latest history. Returns `None` if that has nothing beyond this log.
     /// `stored` are whole segments of the store that the list may have lost.
     pub fn inheritance(self, leader_epoch: i32, stored: &[SegmentMetadata]) -> Option<(i64, SegmentMetadata)> {
-        let mut list = self.list.clone();
-        for segment in stored.iter().filter(|it| self.list.deleted.last().is_none_or(|deleted| it.end_offset >= deleted.end)) {
-            list.apply(&Event::new(segment, CopyStarted));
-            list.apply(&Event::new(segment, CopyFinished));
-        }
+        let list = self.list.with_stored(stored);
         let earlier = || list.finished_from(0).filter(|entry| entry.last_epoch < leader_epoch);
         // Of equal ones this takes the newest upload.
         let last = earlier().rev().max_by_key(|entry| (entry.last_epoch, entry.end_offset)).filter(|last| !self.is_passed(last))?;

@@ -13,6 +13,7 @@ use crate::error::RemoteError;
 use crate::history::{History, OpenTxn};
 use crate::indexes;
 use crate::layout::{LOG, Layout, MANIFEST};
+use crate::log_starts::LogStarts;
 use crate::segment::{AbortedTxn, IndexType, ListedSegment, SegmentMetadata};
 
 const CONCURRENT_REQUESTS: usize = 64;
@@ -144,6 +145,17 @@ impl RemoteStorage {
         let mut partitions: Vec<Vec<SegmentMetadata>> = partitions.into_values().collect();
         let histories = concurrently(partitions.len(), |n| Box::pin(self.history(std::mem::take(&mut partitions[n])))).await?;
         Ok(histories.into_iter().flatten().collect())
+    }
+
+    /// Takes the deleted records out of `histories`. One that has no others is left out.
+    pub async fn without_deleted(&self, histories: Vec<History>) -> Result<Vec<History>, RemoteError> {
+        let read = |n: usize| -> BoxFuture<'_, _> { Box::pin(LogStarts::read(self, histories[n].topic_id, histories[n].partition)) };
+        let starts = concurrently(histories.len(), read).await?;
+        let cut = |(history, starts): (History, LogStarts)| {
+            let offset = starts.of(&history.leader_epochs);
+            history.starting_at(offset)
+        };
+        Ok(histories.into_iter().zip(starts).filter_map(cut).collect())
     }
 
     /// Returns the history of one partition's segments, or `None` if there are none.

@@ -86,7 +86,7 @@ fn neither_the_old_cluster_nor_an_empty_one_changes_the_bucket() {
     tiered.start_node(1);
     let data = tiered.data(9).display().to_string();
     restore(&tiered, &format!("--data {data} --nodes 2"));
-    Clients::of(tiered.bootstrap()).delete_records("t", 25);
+    assert_eq!(tiered.delete_records("t", 25), ottla::protocol::error_code::ErrorCode::KafkaStorageError);
     wait_until("the old cluster is refused", || is_refused(&tiered));
     let nodes = serve(&tiered, &["--data", &data, "--nodes", "2"]);
     assert_eq!(Clients::of(nodes.address.to_string()).read("t", None).len(), 20);

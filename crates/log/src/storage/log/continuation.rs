@@ -30,17 +30,30 @@ impl RemoteEnd {
     pub fn epochs(&self) -> Result<Vec<(i32, i64)>, String> {
         let wrong = |file: &str, problem: &str| format!("the remote {file} for offset {} is unusable: {problem}", self.next_offset);
         snapshot_producers(&self.producer_snapshot).map_err(|problem| wrong("producer snapshot", &problem.to_string()))?;
-        let mut epochs = checkpoint::parse_epochs(&self.leader_epoch_checkpoint).map_err(|problem| wrong("epoch file", &problem))?;
-        let rises = epochs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1);
+        let mut epochs = remote_epochs(&self.leader_epoch_checkpoint).map_err(|problem| wrong("epoch file", &problem))?;
         epochs.retain(|&(_, start)| start < self.next_offset);
-        if !rises || epochs.first().is_none_or(|&(epoch, start)| epoch < 0 || start < 0) {
-            return Err(wrong("epoch file", "its epochs are missing or out of order"));
+        if epochs.first().is_none_or(|&(epoch, start)| epoch < 0 || start < 0) {
+            return Err(wrong("epoch file", "its epochs are missing or negative"));
         }
         epochs.reverse();
         epochs.dedup_by_key(|entry| entry.1);
         epochs.reverse();
         Ok(epochs)
     }
+}
+
+/// Parses a leader epoch checkpoint from a store. It refuses what a broker bears in its own files.
+pub fn remote_epochs(content: &[u8]) -> Result<Vec<(i32, i64)>, String> {
+    let epochs = checkpoint::parse_epochs(content)?;
+    if !content.ends_with(b"\n") || content.split_inclusive(|byte| *byte == b'\n').count() < 2 {
+        return Err("it is cut short".to_owned());
+    }
+    if epochs_ascend(&epochs) { Ok(epochs) } else { Err("its epochs are out of order".to_owned()) }
+}
+
+/// Returns whether the epochs rise, and their first offsets do not fall.
+pub fn epochs_ascend(epochs: &[(i32, i64)]) -> bool {
+    epochs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1)
 }
 
 impl Log {

@@ -17,6 +17,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use super::Log;
 use crate::storage::errors::StorageError;
+use crate::storage::lost_end;
 
 /// The configs of a tiered topic. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,8 +83,7 @@ struct State {
     config: Option<TierConfig>,
     /// Where a loaded log starts if it turns out to be tiered.
     earlier_start: Option<i64>,
-    /// Where a loaded log ended if it had synced more.
-    short_end: Option<i64>,
+    has_lost_end: bool,
     /// The highest remote offset, and the number of the log's truncations for which it holds.
     highest_remote: Option<(i64, u64)>,
     /// Likewise the last offset that was found in this node's store.
@@ -96,10 +96,10 @@ struct State {
 }
 
 impl Tier {
-    pub(super) fn loaded(earlier_start: Option<i64>, short_end: Option<i64>) -> Tier {
+    pub(super) fn loaded(earlier_start: Option<i64>, has_lost_end: bool) -> Tier {
         let tier = Tier::default();
-        if earlier_start.or(short_end).is_some() {
-            *tier.lock() = State { earlier_start, short_end, ..State::default() };
+        if earlier_start.is_some() || has_lost_end {
+            *tier.lock() = State { earlier_start, has_lost_end, ..State::default() };
         }
         tier
     }
@@ -143,6 +143,9 @@ impl Log {
     /// good, so the caller's metadata must be current.
     #[doc(hidden)]
     pub fn set_tier_config(&self, config: Option<TierConfig>) -> Result<(), StorageError> {
+        if config.is_none() {
+            self.set_lost_end(false)?;
+        }
         let known = self.tier.get();
         if known.config == config && known.earlier_start.is_none() {
             return Ok(());
@@ -158,7 +161,7 @@ impl Log {
             self.note(self.update_first_unstable(&writer))?;
         } else {
             let start = self.local_log_start_offset();
-            if self.note(self.increment_log_start_offset(&mut writer, start))? {
+            if self.note(self.increment_log_start_offset_durably(&mut writer, start))? {
                 tracing::warn!("{} is no longer tiered, so it now starts at offset {start}", self.topic_partition);
                 self.chores.note_shortened(&self.topic_partition);
             }
@@ -182,10 +185,26 @@ impl Log {
         self.tier.get().is_frozen
     }
 
-    /// Returns whether the log was loaded without its last synced records, and still ends there.
+    /// Returns whether the store may have records beyond this log's end. It outlasts restarts.
     #[doc(hidden)]
     pub fn has_lost_end(&self) -> bool {
-        self.tier.get().short_end == Some(self.log_end_offset())
+        self.tier.get().has_lost_end
+    }
+
+    #[doc(hidden)]
+    pub fn set_lost_end(&self, has_lost_end: bool) -> Result<(), StorageError> {
+        if self.has_lost_end() != has_lost_end {
+            let _writer = self.open_writer()?;
+            self.note(lost_end::write(&self.dir(), has_lost_end))?;
+            self.tier.lock().has_lost_end = has_lost_end;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the log starts before its first segment, or does if it turns out to be tiered.
+    #[doc(hidden)]
+    pub fn relies_on_store(&self) -> bool {
+        self.earliest_start() < self.local_log_start_offset()
     }
 
     /// Returns the first offset that can be read from the disk.
@@ -277,6 +296,7 @@ impl Log {
     pub(in crate::storage) fn continue_tier_of(&self, other: &Log) -> Result<(), StorageError> {
         if let Some(config) = other.tier_config() {
             self.set_tier_config(Some(config))?;
+            self.set_lost_end(other.has_lost_end())?;
             self.set_highest_remote_offset(&self.history(), other.highest_remote_offset());
         }
         Ok(())

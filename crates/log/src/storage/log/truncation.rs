@@ -44,7 +44,7 @@ impl Log {
     }
 
     /// Differs: Kafka leaves the entry to the next checkpoint, so a crash brings the records back.
-    fn increment_log_start_offset_durably(&self, writer: &mut Writer, offset: i64) -> Result<bool, StorageError> {
+    pub(super) fn increment_log_start_offset_durably(&self, writer: &mut Writer, offset: i64) -> Result<bool, StorageError> {
         if !self.increment_log_start_offset(writer, offset)? {
             return Ok(false);
         }

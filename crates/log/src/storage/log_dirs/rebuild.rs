@@ -89,7 +89,7 @@ impl LogDirs {
     /// As [`LogDirs::begin_rebuild`], for a copy that begins at `start`, before the log.
     #[doc(hidden)]
     pub fn begin_backfill<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source], start: i64) -> Result<Rebuild<'a>, RepairError> {
-        let (mut rebuild, own_start) = (self.begin_rebuild(log, sources)?, log.log_start_offset());
+        let (mut rebuild, own_start) = (self.begin_rebuild(log, sources)?, log.local_log_start_offset());
         rebuild.copy.log.truncate_fully_and_start_at(start)?;
         rebuild.own_from.set(rebuild.own_from.get().or(Some(own_start)));
         rebuild.backfill = Some(start..own_start);
@@ -224,7 +224,12 @@ impl Rebuild<'_> {
             Ok(future)
         };
         let knows_producers = damage.iter().all(|damage| damage.spoils == Spoils::Nothing);
-        let start = self.backfill.as_ref().map_or_else(|| current.earliest_start(), |backfill| backfill.start);
+        let start = match &self.backfill {
+            // A tiered log has a start among the copied records, which may have moved meanwhile.
+            Some(backfill) if current.is_tiered() => backfill.start.max(current.log_start_offset()),
+            Some(backfill) => backfill.start,
+            None => current.earliest_start(),
+        };
         let installed = dirs.install_copy(topic_partition, &self.copy, start, current, knows_producers.then_some(current), make_room);
         if let (Err(error), true) = (&installed, has_made_room.get()) {
             // The log may be closed now. Only a start can go on from there.

@@ -6,7 +6,8 @@
 //! coordinators prune their own topics. The broker answers when all replicas whose brokers are alive
 //! have moved their log's start, or with REQUEST_TIMED_OUT.
 //!
-//! Differs: a broker that makes backups also waits briefly until the bucket has the new starts.
+//! Differs: a tiered partition also waits until the store has the new start, and answers
+//! KAFKA_STORAGE_ERROR if that fails. A compacted one waits briefly for its backup.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
+use crate::broker::side_by_side::side_by_side;
 use crate::common::topic_name;
 use crate::protocol::acls::AclOperation::Delete;
 use crate::protocol::error_code::ErrorCode;
@@ -22,7 +24,8 @@ use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use crate::replication::partition::Partition;
 use crate::replication::waiters::Waiter;
 
-/// A partition whose followers still have the deleted records.
+/// A partition whose followers or whose store still have the deleted records.
+#[derive(Clone)]
 struct Pending {
     partition: Arc<Partition>,
     topic_at: usize,
@@ -33,8 +36,8 @@ struct Pending {
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let image = broker.image();
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::with_capacity(request.topics.len());
-    let mut pending = Vec::new();
-    let mut concerns_bucket = false;
+    let (mut pending, mut tiered) = (Vec::new(), Vec::new());
+    let mut concerns_backup = false;
     for topic in request.topics {
         let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
         let is_allowed = broker.access(ctx).may(Delete, Resource::topic(&result.name));
@@ -47,10 +50,15 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
                 Some(_) if is_protected => Err(ErrorCode::PolicyViolation),
                 Some(_) => broker.replicas.partition(&result.name, wanted.partition_index).and_then(|partition| {
                     let offset = partition.delete_records(wanted.offset)?;
-                    concerns_bucket |= partition.log().is_ok_and(|log| log.is_tiered() || log.config().cleanup_policy.compact);
-                    let low_watermark = partition.low_watermark()?;
+                    let (log, low_watermark) = (partition.log()?, partition.low_watermark()?);
+                    let deletion = Pending { partition, topic_at: topics.len(), partition_at: result.partitions.len(), offset };
+                    if log.is_tiered() {
+                        tiered.push(deletion.clone());
+                    } else {
+                        concerns_backup |= log.config().cleanup_policy.compact;
+                    }
                     if low_watermark < offset {
-                        pending.push(Pending { partition, topic_at: topics.len(), partition_at: result.partitions.len(), offset });
+                        pending.push(deletion);
                     }
                     Ok(low_watermark)
                 }),
@@ -60,12 +68,20 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         topics.push(result);
     }
     let timeout_ms = request.timeout_ms;
-    let bucket = async {
-        if let Some(backups) = broker.backups.as_ref().filter(|_| concerns_bucket) {
+    let backup = async {
+        if let Some(backups) = broker.backups.as_ref().filter(|_| concerns_backup) {
             backups.store_log_starts(Duration::from_millis(u64::try_from(timeout_ms / 2).unwrap_or(0))).await;
         }
     };
-    tokio::join!(bucket, wait_for_replicas(&mut topics, pending, timeout_ms));
+    let store = side_by_side(tiered, |deletion: Pending| async move {
+        let error = Box::pin(broker.tiering.as_ref()?.confirm_deletion(&deletion.partition, deletion.offset)).await.err()?;
+        Some((deletion, error))
+    });
+    let (unconfirmed, (), ()) = tokio::join!(store, backup, wait_for_replicas(&mut topics, pending, timeout_ms));
+    for (deletion, error) in unconfirmed.into_iter().flatten() {
+        let result = &mut topics[deletion.topic_at].partitions[deletion.partition_at];
+        *result = result_of(result.partition_index, Err(error));
+    }
     DeleteRecordsResponse { topics, ..Default::default() }
 }
 

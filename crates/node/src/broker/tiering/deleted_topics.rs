@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_remote::SegmentMetadata;
 use ottla_remote::marker::DeletedTopic;
 use ottla_remote::records::OWNER_TOPIC;
+use ottla_remote::{LogStarts, SegmentMetadata};
 use tokio::time::{sleep, timeout};
 
 use super::status::QUIET_FAILURES;
@@ -122,6 +122,10 @@ async fn delete(tiering: &Tiering, topic_id: Uuid, name: &str, partitions: &[Key
     let mut leftovers = tiering.storage().list(Some(name)).await.map_err(text)?;
     leftovers.retain(|listed| listed.topic_id == topic_id);
     tiering.delete_unlisted(&leftovers, &is_gone).await?;
+    let has_starts = LogStarts::exist(tiering.storage(), topic_id).await.map_err(text)?;
+    if has_starts && tiering.may_delete(&is_gone).await? {
+        LogStarts::delete_topic(tiering.storage(), topic_id).await.map_err(text)?;
+    }
     if is_gone() {
         tiering.tier.lists.forget(topic_id);
         if !partitions.is_empty() || !leftovers.is_empty() {

@@ -8,6 +8,7 @@
 mod deleted_topics;
 mod limits;
 mod lists;
+mod log_starts;
 mod marker_searches;
 mod own_topics;
 mod ownership;
@@ -172,7 +173,8 @@ impl Tiering {
         let is_settled = assigned.and(image.topics.topic(&name.topic)).map(|topic| topic.id) == hosted.as_ref().map(|it| it.topic_id());
         let is_clean = |list: &SegmentList| list.is_empty() && list.abandoned_uploads() == 0;
         let has_segments = |partition: &Partition| self.tier.lists.with(key_of(partition), is_clean) == Ok(false);
-        let wanted = hosted.filter(|partition| is_tiered(&image, &name.topic) || has_segments(partition));
+        let wanted =
+            hosted.filter(|partition| is_tiered(&image, &name.topic) || self.replicas.is_draining(name) || has_segments(partition));
         let mut tiered = locked(&self.tiered);
         match (tiered.get(name), wanted) {
             (Some((replica, task)), Some(partition)) if Arc::ptr_eq(&replica.partition, &partition) && !task.is_finished() => {

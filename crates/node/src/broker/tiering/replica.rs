@@ -6,6 +6,7 @@ mod copy;
 mod empty_leader;
 mod expiry;
 mod holes;
+mod log_start;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -72,6 +73,7 @@ enum Step {
     Copy,
     Delete,
     Sweep,
+    Start,
 }
 
 impl Step {
@@ -83,6 +85,7 @@ impl Step {
             Step::Expire => "retention is not applied",
             Step::Copy => "segments are not uploaded",
             Step::Delete | Step::Sweep => "old objects stay in the store",
+            Step::Start => "the log start is not compared with the store's, so deleted records can come back",
         }
     }
 }
@@ -112,6 +115,10 @@ struct Memory {
     swept_uploads: u64,
     /// The role in which the last sweep was made.
     swept_as: Option<Role>,
+    /// This leader knows the log start of those before it.
+    has_learned_start: bool,
+    /// The store is known to have this log start.
+    stored_start: i64,
     due_ms: Option<u64>,
     /// The last stable offset for which the next upload waits.
     awaited_offset: Option<i64>,
@@ -122,6 +129,7 @@ struct Memory {
 struct Role {
     /// `None` for a follower.
     leader_epoch: Option<i32>,
+    /// Also while the replica drains.
     is_tiered: bool,
 }
 
@@ -130,7 +138,10 @@ impl Role {
         let (image, name) = (tiering.replicas.image(), partition.topic_partition());
         let registration = image.topics.topic_by_id(partition.topic_id()).and_then(|topic| topic.partition(name.partition));
         let led = registration.filter(|it| it.leader == tiering.broker_id() && tiering.replicas.host().is_registered());
-        Role { leader_epoch: led.map(|it| it.leader_epoch), is_tiered: is_tiered(&image, &name.topic) }
+        Role {
+            leader_epoch: led.map(|it| it.leader_epoch),
+            is_tiered: is_tiered(&image, &name.topic) || tiering.replicas.is_draining(name),
+        }
     }
 }
 
@@ -140,6 +151,7 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
         let role = Role::of(&tiering, partition);
         if memory.role.replace(role) != Some(role) {
             (memory.failures, memory.unannounced, memory.missing) = (BTreeMap::new(), None, Vec::new());
+            (memory.has_learned_start, memory.stored_start) = (false, 0);
             let status = PartitionStatus::new(partition.topic_partition().clone());
             *locked(&replica.status) = PartitionStatus { is_leader: role.leader_epoch.is_some(), ..status };
         }
@@ -199,7 +211,7 @@ async fn round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut Me
         return replica.wake();
     }
     let steps: &[Step] = match (role.leader_epoch, role.is_tiered) {
-        (Some(_), true) => &[Step::Mend, Step::Release, Step::Expire, Step::Copy, Step::Delete, Step::Sweep],
+        (Some(_), true) => &[Step::Start, Step::Mend, Step::Release, Step::Expire, Step::Copy, Step::Delete, Step::Sweep],
         (Some(_), false) => &[Step::Delete, Step::Sweep],
         (None, true) => &[Step::Release],
         (None, false) => &[],
@@ -289,6 +301,7 @@ impl Round<'_> {
         // Thousands of rounds may wait at a time, and most steps have nothing to do.
         let result = match step {
             Step::Inherit => Box::pin(self.inherit()).await,
+            Step::Start => Box::pin(self.share_log_start()).await,
             Step::Mend => Box::pin(self.mend()).await,
             Step::Release => Box::pin(self.release()).await,
             Step::Expire => Box::pin(self.expire()).await,

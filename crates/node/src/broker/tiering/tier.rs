@@ -21,7 +21,7 @@ use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{ConfigResourceType, MetadataImage, TopicImage};
 use crate::metadata::publisher::Publisher;
 use crate::replication::partition::Partition;
-use crate::replication::tier::{Confirmation, RemoteTier, SegmentEnd, is_tiered};
+use crate::replication::tier::{Confirmation, RemoteTier, SegmentEnd, is_tiered, may_be_switched_off};
 
 pub(crate) struct Tier {
     pub(super) settings: TieringConfig,
@@ -142,7 +142,7 @@ impl Publisher for Tier {
             |topic: &TopicImage| self.news.wake(topic.partitions.keys().map(|&index| TopicPartition::new(topic.name.clone(), index)));
         for topic in delta.deleted_topics() {
             wake(topic);
-            if is_tiered(delta.image(), &topic.name) {
+            if is_tiered(delta.image(), &topic.name) || may_be_switched_off(delta.image(), &topic.name) {
                 locked(&self.news.deleted_topics).insert(topic.id, topic.name.clone());
             }
             self.news.topics_changed.notify_one();

@@ -3,7 +3,7 @@
 
 use ottla_log::internal::tier::RemoteEnd;
 use ottla_remote::backup::plan::is_restored;
-use ottla_remote::records::METADATA_TOPIC;
+use ottla_remote::records::{METADATA_TOPIC, OWNER_TOPIC};
 
 use super::{Partition, PartitionAppendError, State};
 use crate::metadata::image::LeaderRecoveryState;
@@ -14,6 +14,7 @@ use crate::replication::gaps::Gaps;
 use crate::replication::host::Host;
 use crate::replication::replica_log::ReplicaLog;
 use crate::storage::errors::{AppendError, ReadError, StorageError};
+use crate::storage::log::Log;
 
 /// Whether an empty log means that a tiered partition has no records. A replica is also empty when it is
 /// new, has lost its disk, was cut below its local start, or was killed during a rebuild.
@@ -26,6 +27,38 @@ pub(super) enum Standing {
     AwaitsStore,
     /// It was elected, and has taken what the store has.
     Compared,
+    /// It was elected from the ISR, so it has heard where the last leader's log started.
+    Succeeded,
+}
+
+/// What the store has for a replica that was elected with an empty or short log.
+pub(crate) struct Inheritance {
+    pub(crate) log_start_offset: i64,
+    /// The end of the remote records, and the batches that end the transactions which are open there.
+    pub(crate) end: Option<(RemoteEnd, Vec<u8>)>,
+}
+
+impl Inheritance {
+    fn apply(self, log: &Log) -> Result<(), StorageError> {
+        let start = self.log_start_offset;
+        let Some((end, markers)) = self.end.filter(|(end, _)| end.next_offset >= log.log_end_offset()) else {
+            if start > log.log_end_offset() {
+                return log.truncate_fully_and_start_at(start);
+            }
+            // Only committed records are deleted.
+            log.maybe_increment_high_watermark(start);
+            return log.maybe_increment_log_start_offset(start).map(drop);
+        };
+        log.continue_after(start, &end)?;
+        if markers.is_empty() {
+            return Ok(());
+        }
+        match log.append_as_follower(&markers) {
+            Ok(_) => log.flush(),
+            Err(AppendError::Storage(error)) => Err(error),
+            Err(error) => Err(StorageError::new(log.dir(), std::io::Error::other(error.to_string()))),
+        }
+    }
 }
 
 impl<L: ReplicaLog> State<L> {
@@ -41,12 +74,28 @@ impl<L: ReplicaLog> State<L> {
         }
         let is_clean = self.standing == Standing::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
         let is_trusted = is_clean || self.standing == Standing::Compared || self.leading_since.is_some() || registration.leader_epoch == 0;
-        let has_tiered = || host.image().topics.topic(METADATA_TOPIC).is_some() || is_restored(&host.image());
+        let has_tiered =
+            || [METADATA_TOPIC, OWNER_TOPIC].iter().any(|name| host.image().topics.topic(name).is_some()) || is_restored(&host.image());
         let end = log.log_end_offset();
         // A log that was just rebuilt lacks the markers of the transactions that are open in the store.
         let is_empty = || log.log_start_offset() == end || (log.local_log_start_offset() == end && log.last_stable_offset() < end);
         let must_ask = !is_trusted && (is_empty() || log.has_lost_end()) && has_tiered();
-        if must_ask { Standing::AwaitsStore } else { Standing::Unknown }
+        match must_ask {
+            true => Standing::AwaitsStore,
+            false if is_clean || self.standing == Standing::Succeeded => Standing::Succeeded,
+            false => Standing::Unknown,
+        }
+    }
+
+    /// Has the log of a replica that does not lead remember what a restart would make it forget.
+    pub(super) fn keep_standing(&self) -> Result<(), StorageError> {
+        let registration = &self.registration;
+        let is_unclean = registration.leader_recovery_state != LeaderRecoveryState::Recovered && registration.replicas.len() > 1;
+        match (&self.log, self.standing) {
+            (Some(log), Standing::InSync) => log.set_lost_end(false),
+            (Some(log), Standing::AwaitsStore) if is_unclean => log.set_lost_end(true),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -57,9 +106,14 @@ impl Partition {
         self.state().standing == Standing::AwaitsStore
     }
 
-    /// Begins to lead in `leader_epoch`, after the remote records with this start and end if there are any.
-    /// The batches beside them end the transactions that are open there.
-    pub(crate) fn lead_after(&self, leader_epoch: i32, remote: Option<(i64, RemoteEnd, Vec<u8>)>) -> Result<(), ErrorCode> {
+    /// Returns whether an earlier leader may have moved the log start without this one.
+    pub(crate) fn may_have_missed_start(&self) -> bool {
+        let state = self.state();
+        state.standing != Standing::Succeeded && state.registration.replicas.len() > 1
+    }
+
+    /// Begins to lead in `leader_epoch`, with what the store has.
+    pub(crate) fn lead_after(&self, leader_epoch: i32, inheritance: Inheritance) -> Result<(), ErrorCode> {
         self.check_disk()?;
         let begun = {
             let mut state = self.state_mut();
@@ -68,19 +122,8 @@ impl Partition {
                 return Ok(());
             }
             let log = state.log.clone().ok_or(ErrorCode::KafkaStorageError)?;
-            let inherit = |(start, end, markers): (i64, RemoteEnd, Vec<u8>)| -> Result<(), StorageError> {
-                log.continue_after(start, &end)?;
-                if markers.is_empty() {
-                    return Ok(());
-                }
-                match log.append_as_follower(&markers) {
-                    Ok(_) => log.flush(),
-                    Err(AppendError::Storage(error)) => Err(error),
-                    Err(error) => Err(StorageError::new(log.dir(), std::io::Error::other(error.to_string()))),
-                }
-            };
-            let remote = remote.filter(|(_, end, _)| log.is_tiered() && end.next_offset >= log.log_end_offset());
-            remote.map_or(Ok(()), inherit).and_then(|()| {
+            let inherited = if log.is_tiered() { inheritance.apply(&log) } else { Ok(()) };
+            inherited.and_then(|()| {
                 state.standing = Standing::Compared;
                 state.take_role(&self.host, true)
             })

@@ -5,7 +5,7 @@
 //! that its directory is lost, so other replicas lead and Metadata lists this one as offline.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -13,9 +13,10 @@ use ottla_log::internal::tier::TierConfig;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
+use super::switch_off::DRAINING;
 use super::{Replicas, key_of};
 use crate::common::topic_partition::TopicPartition;
-use crate::metadata::image::{ConfigResource, MetadataImage, TopicImage};
+use crate::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use crate::replication::leader_session::PartitionKey;
 use crate::replication::partition::Partition;
 use crate::replication::tier::{RemoteTier, is_tiered};
@@ -34,7 +35,7 @@ pub(crate) type TierConfigs = Box<dyn Fn(&MetadataImage, &str) -> TierConfig + S
 #[derive(Default)]
 pub(super) struct Tiers {
     configs: Option<TierConfigs>,
-    remote: OnceLock<Arc<dyn RemoteTier>>,
+    pub(super) remote: OnceLock<Arc<dyn RemoteTier>>,
     /// Some partitions refuse appends; see [`Replicas::keep_room_for_uploads`].
     pub(super) spares_disk: AtomicBool,
     /// The lock is a leaf.
@@ -42,7 +43,7 @@ pub(super) struct Tiers {
 }
 
 #[derive(Default)]
-struct State {
+pub(super) struct State {
     refused: BTreeSet<PartitionKey>,
     refusal_changes: u64,
     /// When `remote.upload.interval.ms` next closes the active segment.
@@ -51,12 +52,14 @@ struct State {
     rolled_for_followers: BTreeMap<TopicPartition, u64>,
     /// The logs that lack epochs, each with the time of its next try and the number of tries.
     incomplete: BTreeMap<TopicPartition, (u64, u32)>,
-    /// Likewise the logs that may start after their leader's, because tiering was switched off.
-    switched_off: BTreeMap<TopicPartition, (u64, u32)>,
+    /// Likewise the logs that may lack records of another replica, because tiering was switched off.
+    pub(super) switched_off: BTreeMap<TopicPartition, (u64, u32)>,
+    /// The logs that stay tiered although their topic is not, and whether their backfill is done.
+    pub(super) draining: BTreeMap<TopicPartition, bool>,
 }
 
 impl Tiers {
-    fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -103,6 +106,7 @@ impl Replicas {
     }
 
     pub(super) fn set_tier_config(&self, log: &Log, config: Option<TierConfig>) {
+        let config = config.or_else(|| self.is_draining(log.topic_partition()).then_some(DRAINING));
         // A failure has taken the directory offline.
         let (Ok(()), Some(config)) = (log.set_tier_config(config), config) else { return };
         if self.tiers.remote.get().is_none() {
@@ -117,14 +121,23 @@ impl Replicas {
         }
     }
 
+    /// As [`Replicas::set_tier_config`], for a log that was just created. Unless its partition is as new,
+    /// it may stand in the place of a log that was lost.
+    pub(super) fn tier_new_log(&self, log: &Log, config: Option<TierConfig>, registration: &PartitionRegistration) {
+        if config.is_some() && (registration.partition_epoch, registration.leader_epoch) != (0, 0) {
+            // A failure has taken the directory offline.
+            let _ = log.set_lost_end(true);
+        }
+        self.set_tier_config(log, config);
+    }
+
     /// Gives `config` to the partition's log if there is one, whether or not that is in use. Returns
-    /// whether this broker must refuse the partition.
-    pub(super) fn tier_or_refuse(&self, topic: &TopicImage, name: &TopicPartition, config: Option<TierConfig>) -> bool {
+    /// whether this broker must refuse the partition. It `has_led` if it led before the config
+    /// came, and still does.
+    pub(super) fn tier_or_refuse(&self, topic: &TopicImage, name: &TopicPartition, config: Option<TierConfig>, has_led: bool) -> bool {
         if let Some(log) = self.log_dirs.log(name).filter(|log| log.topic_id().is_none_or(|id| id == topic.id)) {
-            self.set_tier_config(&log, config);
-            if config.is_none() && log.log_start_offset() > 0 && may_be_switched_off(&self.host.image(), &topic.name) {
-                self.tiers.state().switched_off.insert(name.clone(), (0, 0));
-            }
+            let has_followers = topic.partition(name.partition).is_some_and(|it| it.replicas.len() > 1);
+            self.switch_tiering(&log, config, has_followers, has_led);
         }
         if config.is_none() || self.tiers.remote.get().is_some() {
             return false;
@@ -145,7 +158,9 @@ impl Replicas {
         // A topic that is gone has no configs, which does not switch its tiering off.
         let Some(topic) = image.topics.topic_by_id(partition.topic_id()) else { return false };
         let (name, config) = (partition.topic_partition(), self.tier_config(image, &topic.name));
-        if partition.with_same_log(|| self.tier_or_refuse(topic, name, config)) {
+        let has_led =
+            partition.is_leader() && topic.partition(name.partition).is_some_and(|it| it.leader_epoch == partition.leader_epoch());
+        if partition.with_same_log(|| self.tier_or_refuse(topic, name, config, has_led)) {
             partition.set_offline();
             return true;
         }
@@ -160,26 +175,6 @@ impl Replicas {
             }
         }
         was_refused
-    }
-
-    /// Calls `backfill` for the partitions whose tiering was switched off, until it succeeds. Called about
-    /// once a second.
-    pub(crate) fn backfill_with(&self, backfill: impl Fn(&Arc<Partition>) -> Result<(), String>) {
-        if !self.loaded.load(Ordering::SeqCst) {
-            return;
-        }
-        let now_ms = self.host.clock.monotonic_ms();
-        let due: Vec<_> = self.tiers.state().switched_off.extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms).collect();
-        for (name, (_, tries)) in due {
-            let Ok(partition) = self.partition(&name.topic, name.partition) else { continue };
-            if let Err(problem) = backfill(&partition) {
-                if tries % 4 == 3 {
-                    warn!("{name}: this replica may lack its leader's oldest records, which are lost if it is elected: {problem}");
-                }
-                let due_ms = self.host.clock.monotonic_ms() + (1000 << (tries / 4).min(10));
-                self.tiers.state().switched_off.entry(name).or_insert((due_ms, tries + 1));
-            }
-        }
     }
 
     /// Passes on which logs have asked for a look.
@@ -229,11 +224,6 @@ impl Replicas {
             }
         }
     }
-}
-
-/// Switching tiering off needs this config, so it still shows after a restart.
-fn may_be_switched_off(image: &MetadataImage, topic: &str) -> bool {
-    image.configs.value(&ConfigResource::topic(topic), "remote.log.delete.on.disable").is_some()
 }
 
 async fn complete_history(remote: &dyn RemoteTier, partition: &Partition) -> Result<(), String> {

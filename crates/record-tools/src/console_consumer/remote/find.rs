@@ -34,7 +34,8 @@ pub(super) async fn histories(session: &mut Session, request: &Request, storage:
     if chosen.is_empty() {
         return Err(no_segments(storage, " of these partitions"));
     }
-    session.with_progress("Reading the manifests", storage.histories(&chosen)).await.map_err(explained)
+    let histories = session.with_progress("Reading the manifests", storage.histories(&chosen)).await.map_err(explained)?;
+    session.with_progress("Reading the log starts", storage.without_deleted(histories)).await.map_err(explained)
 }
 
 /// Refuses to guess between topics of one name: the user may be looking for the deleted one.

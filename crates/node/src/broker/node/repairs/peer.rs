@@ -15,6 +15,7 @@ use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use crate::replication::leader_session::DEBUGGING_REPLICA;
 use crate::replication::partition::Partition;
+use crate::replication::peer_offsets::PeerOffsets;
 
 const FETCH_BYTES: i32 = 1 << 20;
 /// After this time the next replica is asked.
@@ -54,6 +55,24 @@ impl<'a> Peer<'a> {
         self.last_answer.get() == Some(ErrorCode::TopicAuthorizationFailed)
     }
 
+    /// Its error names the broker.
+    pub(super) fn offsets(&self) -> Result<PeerOffsets, String> {
+        let asked = self.unless_stopping(self.broker.replicas.offsets_on(self.id, self.partition.topic_partition()));
+        asked.unwrap_or_else(|| Err("the broker stops".to_owned()))
+    }
+
+    fn unless_stopping<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut shutdown = self.broker.shutdown_signal();
+        Handle::current().block_on(async {
+            tokio::select! {
+                // A repair that a disk has held up may get here when the runtime has no timers any more.
+                biased;
+                _ = shutdown.wait_for(is_stopping) => None,
+                done = work => Some(done),
+            }
+        })
+    }
+
     fn request(&self, fetch_offset: i64) -> FetchRequest {
         let (name, topic_id) = (self.partition.topic_partition(), self.partition.topic_id());
         let partition = FetchPartition { partition: name.partition, fetch_offset, partition_max_bytes: FETCH_BYTES, ..Default::default() };
@@ -79,16 +98,9 @@ impl Source for Peer<'_> {
         self.last_answer.set(None);
         let is_running = self.broker.image().cluster.broker(self.id).is_some_and(|broker| !broker.fenced);
         let fetchers = self.broker.replicas.fetchers().filter(|_| is_running).ok_or("is down")?;
-        let (request, mut shutdown) = (self.request(offset), self.broker.shutdown_signal());
-        let response = Handle::current().block_on(async {
-            tokio::select! {
-                // A repair that a disk has held up may get here when the runtime has no timers any more.
-                biased;
-                _ = shutdown.wait_for(is_stopping) => None,
-                response = tokio::time::timeout(PATIENCE, fetchers.fetch_once(self.id, &request)) => response.ok().and_then(Result::ok),
-            }
-        });
-        let response = response.ok_or("does not answer")?;
+        let request = self.request(offset);
+        let response = self.unless_stopping(async { tokio::time::timeout(PATIENCE, fetchers.fetch_once(self.id, &request)).await });
+        let response = response.and_then(|in_time| in_time.ok()?.ok()).ok_or("does not answer")?;
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
         let code = ErrorCode::from_code(data.as_ref().map_or(response.error_code, |data| data.error_code));
         self.last_answer.set(Some(code));

@@ -6,14 +6,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_remote::SegmentMetadata;
-use ottla_remote::backup::plan::is_restored;
+use ottla_remote::list::View;
 use ottla_remote::records::SegmentState;
+use ottla_remote::{LogStarts, SegmentMetadata};
 use tokio::time::timeout;
 
-use super::{Round, SEARCHES};
+use super::{Round, SEARCHES, Step};
 use crate::broker::tiering::lists::not_ready;
-use crate::broker::tiering::{key_of, text};
+use crate::broker::tiering::status::QUIET_FAILURES;
+use crate::broker::tiering::{key_of, text, view};
+use crate::replication::partition::Inheritance;
 
 /// A list that takes longer counts as a failure, so that the operator hears of it.
 const LIST_PATIENCE: Duration = Duration::from_secs(10);
@@ -31,77 +33,120 @@ impl Round<'_> {
         let turn = tiering.limits.elections.turn(SEARCHES).await;
         self.catch_up().await?;
         drop(turn);
-        let stored = if self.history.log_end_offset == 0 { self.unlisted_segments().await.map_err(advice)? } else { Vec::new() };
-        let mut remote = None;
-        if let Some((start, segment)) = self.view(|view| view.inheritance(leader_epoch, &stored))?
-            && self.is_contained_up_to(&segment).await?
+        let inheritance = if self.log.has_lost_end() || self.view(|view| view.inheritance(leader_epoch, &[]).is_some())? {
+            // The list may have lost records too, and nothing in it would show that.
+            let (unlisted, starts) = self.search_store().await.map_err(advice)?;
+            self.inheritance(leader_epoch, &unlisted, &starts).await.map_err(advice)?
+        } else if self.history.log_end_offset == 0
+            && tiering.replicas.log_dirs().previous_broker_epoch() < 0
+            && let Ok((unlisted, starts)) = self.search_store().await
         {
-            let _turn = tiering.limits.searches.turn(SEARCHES).await;
-            let end = tiering.tier.download_end(&segment).await.map_err(advice)?;
-            // A list that lacks old segments must not raise the start of a log that knows it.
-            let start = if self.history.log_start_offset < self.history.log_end_offset { self.history.log_start_offset } else { start };
-            let start = end.epochs()?.first().map_or(start, |&(_, known)| start.max(known));
-            tracing::warn!(
-                "{}: this replica was elected without its last records, so it continues after the offsets {start} to {} in the store; \
-                 any later records are lost",
-                partition.topic_partition(),
-                segment.end_offset
-            );
-            // Their coordinators have ended them before the upload, and send no marker again. A producer's
-            // next marker would decide in place of the lost one.
-            let (open, mut markers) = (tiering.storage().open_after(&segment).await.map_err(advice)?, Vec::new());
-            for (offset, txn) in (end.next_offset..).zip(open) {
-                markers.extend_from_slice(&txn.marker(offset, leader_epoch, tiering.clock.now_ms()).map_err(text)?);
-                let outcome = match txn.is_aborted {
-                    Some(true) => "stays aborted",
-                    Some(false) => "stays committed, but may lack its last records",
-                    None => "is aborted, because the store does not say how it ended",
-                };
-                let (name, id, first) = (partition.topic_partition(), txn.producer_id, txn.first_offset);
-                tracing::warn!("{name}: the transaction of producer {id} at offset {first} {outcome}");
-            }
-            remote = Some((start, end, markers));
-        }
-        tiering.limits.on_disk(move || partition.lead_after(leader_epoch, remote).map_err(|code| text(code.message()))).await?;
+            // A log that the disk has kept is believed, like one with records, so an outage does not stop
+            // it. This only catches a crash between the creation of a log and that of its sign.
+            self.inheritance(leader_epoch, &unlisted, &starts).await.map_err(advice)?
+        } else {
+            Inheritance { log_start_offset: self.history.log_start_offset, end: None }
+        };
+        tiering.limits.on_disk(move || partition.lead_after(leader_epoch, inheritance).map_err(|code| text(code.message()))).await?;
         self.again_in(0);
         Ok(())
     }
 
-    /// Returns whether the history that ends with `last` has all records of this log, and so can replace it.
-    async fn is_contained_up_to(&self, last: &SegmentMetadata) -> Result<bool, String> {
-        let (first, end) = (self.history.local_log_start_offset, self.history.log_end_offset);
-        if first == end {
-            return Ok(last.end_offset + 1 >= end);
-        }
-        let Some(spans) = self.view(|view| view.covering(first..end))?.filter(|_| last.end_offset >= end) else { return Ok(false) };
-        self.confirm(&spans).await.1.map_err(text)?;
-        let epochs = self.tiering.storage().leader_epochs(last).await.map_err(text)?;
-        Ok(epochs.iter().rfind(|(_, start)| *start < end).is_none_or(|(epoch, _)| self.log.epoch_of(end - 1) == Some(*epoch)))
-    }
-
-    /// Returns the whole segments that the list lacks. It may have been on the lost disk too, and a
-    /// restored cluster begins without one.
-    async fn unlisted_segments(&self) -> Result<Vec<SegmentMetadata>, String> {
-        let (tiering, mut has_segments) = (self.tiering, false);
-        tiering.tier.lists.each(&mut |_, _| has_segments = true);
-        // A broker that has stopped cleanly still has its disks.
-        if has_segments && tiering.replicas.log_dirs().previous_broker_epoch() >= 0 && !is_restored(&tiering.replicas.image()) {
-            return Ok(Vec::new());
-        }
-        let listed = timeout(LIST_PATIENCE, self.list_store()).await.unwrap_or_else(|_| Err("the store does not answer".to_owned()));
-        let mut listed = match listed {
-            Ok(listed) => listed,
-            // An outage must not stop the partitions that never had a record.
-            Err(_) if has_segments => return Ok(Vec::new()),
-            Err(error) => return Err(error),
+    /// Returns the whole segments that the list does not have as finished, and the stored log starts.
+    async fn search_store(&self) -> Result<(Vec<SegmentMetadata>, LogStarts), String> {
+        let tiering = self.tiering;
+        let listings = async {
+            let _turn = tiering.limits.searches.turn(SEARCHES).await;
+            let listed = self.list_store().await?;
+            // The wrong bucket would look like an empty one.
+            tiering.check_store(false).await?;
+            Ok::<_, String>((listed, tiering.log_starts(&self.replica.partition).await?))
         };
+        // A partition with very many objects gets its time in the end.
+        let failures = self.memory.failures.get(&Step::Inherit).map_or(0, |failure| failure.count);
+        let patience = LIST_PATIENCE * (1 << failures.saturating_sub(QUIET_FAILURES).min(6));
+        let (mut listed, starts) = timeout(patience, listings).await.map_err(|_| "the store does not answer")??;
         self.view(|view| listed.retain(|it| it.is_whole && matches!(view.list.state(it.id), None | Some(SegmentState::CopyStarted))))?;
-        // Unfinished uploads alone do not show a loss.
-        if self.view(|view| listed.iter().all(|it| view.list.state(it.id).is_some()))? {
-            return Ok(Vec::new());
+        if listed.is_empty() {
+            return Ok((Vec::new(), starts));
         }
         let _turn = tiering.limits.searches.turn(SEARCHES).await;
-        let (stored, unreadable) = self.read_manifests(&listed).await;
-        unreadable.map_or(Ok(stored), |error| Err(text(error)))
+        let (unlisted, unreadable) = self.read_manifests(&listed).await;
+        unreadable.map_or(Ok((unlisted, starts)), |error| Err(text(error)))
+    }
+
+    async fn inheritance(&self, leader_epoch: i32, unlisted: &[SegmentMetadata], starts: &LogStarts) -> Result<Inheritance, String> {
+        let (tiering, history, name) = (self.tiering, &self.history, self.replica.partition.topic_partition());
+        let list = self.view(|view| view.list.with_stored(unlisted))?;
+        let (view, has_records) = (view(&list, history), history.log_start_offset < history.log_end_offset);
+        if let Some((first, segment)) = view.inheritance(leader_epoch, &[]) {
+            let _turn = tiering.limits.searches.turn(SEARCHES).await;
+            let end = tiering.tier.download_end(&segment).await.map_err(text)?;
+            let epochs = end.epochs()?;
+            // A list that lacks old segments must not raise the start of a log that knows it.
+            let start = if has_records { history.log_start_offset } else { first };
+            let start = epochs.first().map_or(start, |&(_, known)| start.max(known)).max(starts.of(&epochs));
+            if start < end.next_offset && self.is_contained_up_to(view, &segment, &epochs, start).await? {
+                tracing::warn!(
+                    "{name}: this replica was elected without its last records, so it continues after the offsets {start} to {} in the \
+                     store; any later records are lost",
+                    segment.end_offset
+                );
+                let markers = self.markers_after(&segment, leader_epoch).await?;
+                return Ok(Inheritance { log_start_offset: start, end: Some((end, markers)) });
+            }
+            if start >= end.next_offset.max(history.log_end_offset) {
+                return Ok(self.without_records(start));
+            }
+        }
+        // A leader that runs Apache Kafka leaves only its deletions.
+        let deleted_below = if has_records { 0 } else { list.deleted_below() };
+        Ok(self.without_records(starts.of(&history.epochs).max(deleted_below)))
+    }
+
+    fn without_records(&self, log_start_offset: i64) -> Inheritance {
+        if log_start_offset > self.history.log_end_offset {
+            tracing::warn!(
+                "{}: this replica was elected without its last records, and those before offset {log_start_offset} were deleted, so it \
+                 continues there; any later records are lost",
+                self.replica.partition.topic_partition()
+            );
+        }
+        Inheritance { log_start_offset, end: None }
+    }
+
+    /// Returns markers for the transactions that are open at the end of a segment. Their coordinators have
+    /// ended them before the upload, and send no marker again. A producer's next marker would decide in
+    /// place of the lost one.
+    async fn markers_after(&self, segment: &SegmentMetadata, leader_epoch: i32) -> Result<Vec<u8>, String> {
+        let (open, mut markers) = (self.tiering.storage().open_after(segment).await.map_err(text)?, Vec::new());
+        for (offset, txn) in (segment.end_offset + 1..).zip(open) {
+            markers.extend_from_slice(&txn.marker(offset, leader_epoch, self.tiering.clock.now_ms()).map_err(text)?);
+            let outcome = match txn.is_aborted {
+                Some(true) => "stays aborted",
+                Some(false) => "stays committed, but may lack its last records",
+                None => "is aborted, because the store does not say how it ended",
+            };
+            let (name, id, first) = (self.replica.partition.topic_partition(), txn.producer_id, txn.first_offset);
+            tracing::warn!("{name}: the transaction of producer {id} at offset {first} {outcome}");
+        }
+        Ok(markers)
+    }
+
+    /// Returns whether the history that ends with `last` and has `epochs` continues this log, and so can
+    /// replace it from `start` on. Fails if it does, but the store lacks records that only this disk has.
+    async fn is_contained_up_to(&self, view: View<'_>, last: &SegmentMetadata, epochs: &[(i32, i64)], start: i64) -> Result<bool, String> {
+        let (first, end) = (view.local_log_start_offset.max(start), view.log_end_offset);
+        if first >= end {
+            return Ok(last.end_offset + 1 >= end);
+        }
+        let last_epoch = epochs.iter().rfind(|(_, start)| *start < end).map(|(epoch, _)| *epoch);
+        if last.end_offset < end || self.log.epoch_of(end - 1) != last_epoch {
+            return Ok(false);
+        }
+        let first = View { log_start_offset: first, local_log_start_offset: end, ..view }.proven_log_start_offset().unwrap_or(first);
+        let lack = || format!("the store has offsets up to {}, but lacks some from {first} to {}", last.end_offset, end - 1);
+        let spans = view.covering(first..end).ok_or_else(lack)?;
+        self.confirm(&spans).await.1.map_err(text).map(|()| true)
     }
 }

@@ -8,7 +8,7 @@ use ottla_remote::SegmentMetadata;
 use ottla_remote::list::{Garbage, Retention};
 use ottla_remote::records::SegmentState;
 
-use super::{Round, SEARCHES};
+use super::{Round, SEARCHES, Step};
 use crate::broker::tiering::{AT_ONCE, locked, text};
 use crate::common::uuid::Uuid;
 
@@ -18,6 +18,11 @@ impl Round<'_> {
             // The retention may have been raised while this broker was paused.
             self.tiering.catch_up_with_controller().await?;
             let offset = self.start_by_retention().await?;
+            // Retention frees the disk, so it goes on while the store fails. Then that step tries again.
+            let is_failing = self.memory.failures.contains_key(&Step::Start);
+            if offset > self.history.log_start_offset && (is_failing || self.store_log_start(offset).await.is_err()) {
+                self.again_in(0);
+            }
             self.raise_log_start(offset, "retention").await?;
         }
         Ok(())
@@ -76,8 +81,32 @@ impl Round<'_> {
         if segments.is_empty() {
             return Ok(());
         }
+        let start = self.history.log_start_offset;
+        let passed = segments.partition_point(|segment| segment.end_offset < start);
+        if passed > 0 && self.role.is_tiered {
+            // Without its segments, nothing else in the store says how far the log has come.
+            self.store_log_start(start).await?;
+        } else if passed > 0 {
+            segments.truncate(passed);
+        } else {
+            self.check_none_drains().await?;
+        }
         self.plan_sweep();
         self.tiering.delete(&segments, &|| self.has_role()).await
+    }
+
+    /// After tiering was switched off, fails while another replica needs the store for records of this
+    /// log. One that is out of sync counts too, because it joins the ISR before it has them.
+    async fn check_none_drains(&self) -> Result<(), String> {
+        let (tiering, partition) = (self.tiering, &self.replica.partition);
+        let replicas = if self.role.is_tiered { Vec::new() } else { partition.registration().replicas.clone() };
+        for id in replicas.into_iter().filter(|id| *id != tiering.broker_id()) {
+            let offsets = tiering.replicas.offsets_on(id, partition.topic_partition()).await;
+            if offsets.map_err(|problem| format!("another replica may still need them, and {problem}"))?.relies_on_store {
+                return Err(format!("broker {id} needs them until it has copied their records"));
+            }
+        }
+        Ok(())
     }
 
     fn garbage(&self) -> Result<Vec<Garbage>, String> {
@@ -161,6 +190,9 @@ impl Round<'_> {
             };
             some_wait |= !is_leftover;
             leftovers.extend(is_leftover.then_some(listed));
+        }
+        if !leftovers.is_empty() {
+            self.check_none_drains().await?;
         }
         tiering.delete_unlisted(&leftovers, &|| self.has_role()).await?;
         // The last of those uploads may have been given up a moment ago, so one more sweep follows.

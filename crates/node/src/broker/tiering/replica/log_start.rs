@@ -1,0 +1,48 @@
+//! Keeps a leader's log start and the one in the store in step. Each follows the other if that is ahead.
+
+use super::{Round, SEARCHES};
+
+impl Round<'_> {
+    pub(super) async fn share_log_start(&mut self) -> Result<(), String> {
+        if !self.memory.has_learned_start {
+            self.memory.has_learned_start = self.learn_log_start().await?;
+        }
+        // DeleteRecords may have failed to store it, or an earlier leader ran Apache Kafka.
+        let start = self.history.log_start_offset;
+        if start > self.memory.stored_start && self.view(|view| view.list.begins_before(start))? {
+            self.store_log_start(start).await?;
+        }
+        Ok(())
+    }
+
+    /// Has a leader that was not in sync take over the deletions that it has missed. Returns whether it
+    /// has all.
+    async fn learn_log_start(&mut self) -> Result<bool, String> {
+        let (tiering, replica) = (self.tiering, self.replica);
+        if !replica.partition.may_have_missed_start() || self.view(|view| view.list.topic().is_empty())? {
+            return Ok(true);
+        }
+        let turn = tiering.limits.searches.turn(SEARCHES).await;
+        let start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
+        drop(turn);
+        if start > self.history.log_start_offset {
+            tiering.check_store(false).await?;
+            self.raise_log_start(start.min(self.log.high_watermark()), "an earlier leader's deletion").await?;
+        }
+        let has_all = start <= self.history.log_start_offset;
+        if !has_all {
+            self.again_in(tiering.interval().as_millis() as u64);
+        }
+        Ok(has_all)
+    }
+
+    pub(super) async fn store_log_start(&mut self, offset: i64) -> Result<(), String> {
+        if offset > self.memory.stored_start {
+            let tiering = self.tiering;
+            let _turn = tiering.limits.searches.turn(SEARCHES).await;
+            tiering.store_log_start(&self.replica.partition, offset).await?;
+            self.memory.stored_start = offset;
+        }
+        Ok(())
+    }
+}

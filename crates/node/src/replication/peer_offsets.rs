@@ -1,0 +1,40 @@
+//! Asks another replica of a tiered partition for its offsets. The errors are phrases that lack their
+//! subject.
+
+use crate::client::conn::Connection;
+use crate::common::topic_partition::TopicPartition;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::ListOffsetsRequest;
+use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+
+pub(crate) struct PeerOffsets {
+    pub(crate) local_log_start_offset: i64,
+    pub(crate) log_end_offset: i64,
+    /// Its log starts before its disk does.
+    pub(crate) relies_on_store: bool,
+}
+
+/// Returns the epoch and the offset that a special timestamp stands for.
+pub(super) async fn list_offset(
+    connection: &Connection,
+    name: &TopicPartition,
+    replica_id: i32,
+    current_leader_epoch: i32,
+    timestamp: i64,
+) -> Result<(i32, i64), String> {
+    let asked = ListOffsetsPartition { partition_index: name.partition, current_leader_epoch, timestamp, ..Default::default() };
+    let topics = vec![ListOffsetsTopic { name: name.topic.clone(), partitions: vec![asked], ..Default::default() }];
+    let request = ListOffsetsRequest { replica_id, topics, ..Default::default() };
+    let response = connection.send(&request).await.map_err(|error| format!("does not answer: {error}"))?;
+    answer(response.topics.first().and_then(|it| it.partitions.first()).map(|it| (it.error_code, it.leader_epoch, it.offset)))
+}
+
+/// Takes the error code, the epoch and the offset of a response.
+pub(super) fn answer(found: Option<(i16, i32, i64)>) -> Result<(i32, i64), String> {
+    let (code, epoch, offset) = found.ok_or("leaves the partition out of its response")?;
+    match ErrorCode::from_code(code) {
+        ErrorCode::None => Ok((epoch, offset)),
+        ErrorCode::TopicAuthorizationFailed => Err("does not say its offsets; give the brokers Describe on the topic".to_owned()),
+        error => Err(format!("responds with {}", error.name())),
+    }
+}

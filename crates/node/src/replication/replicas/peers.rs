@@ -1,0 +1,34 @@
+//! Asks where the log of another replica starts and ends, and whether it needs the store.
+
+use std::time::Duration;
+
+use super::Replicas;
+use crate::common::topic_partition::TopicPartition;
+use crate::replication::leader_session::DEBUGGING_REPLICA;
+use crate::replication::peer_offsets::{PeerOffsets, list_offset};
+use crate::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
+
+const PATIENCE: Duration = Duration::from_secs(10);
+
+impl Replicas {
+    /// Asks a leader or a follower. The error names the broker.
+    pub(crate) async fn offsets_on(&self, broker_id: i32, name: &TopicPartition) -> Result<PeerOffsets, String> {
+        let asked = async {
+            let is_running = self.image().cluster.broker(broker_id).is_some_and(|broker| !broker.fenced);
+            let fetchers = self.fetchers().filter(|_| is_running).ok_or("is down")?;
+            let connection = fetchers.spare_connection(broker_id).await.map_err(|error| format!("does not answer: {error}"))?;
+            let ask = |timestamp| list_offset(&connection, name, DEBUGGING_REPLICA, -1, timestamp);
+            // In this order, retention between two answers does not look like remote records.
+            let (_, local_log_start_offset) = ask(EARLIEST_LOCAL_TIMESTAMP).await?;
+            let (_, log_start_offset) = ask(EARLIEST_TIMESTAMP).await?;
+            let (_, log_end_offset) = ask(LATEST_TIMESTAMP).await?;
+            Ok::<_, String>(PeerOffsets {
+                local_log_start_offset,
+                log_end_offset,
+                relies_on_store: log_start_offset < local_log_start_offset,
+            })
+        };
+        let found = tokio::time::timeout(PATIENCE, asked).await.unwrap_or_else(|_| Err("does not answer".to_owned()));
+        found.map_err(|problem| format!("broker {broker_id} {problem}"))
+    }
+}

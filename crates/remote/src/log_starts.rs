@@ -1,0 +1,104 @@
+//! Keeps the log starts of tiered partitions in the store. A segment does not say which of its records
+//! were deleted after its upload, and a partition whose segments have all gone would begin again at 0.
+//!
+//! Each start is the name of an object below `ottla/log-starts/`, where Apache Kafka does not look. No
+//! name is used for two starts, so a late write cannot undo a newer one, and none needs a condition.
+
+use ottla_wire::common::uuid::Uuid;
+
+use crate::error::RemoteError;
+use crate::storage::RemoteStorage;
+
+/// Says that the records before `offset` are deleted, unless their epoch is above `epoch`. After an
+/// unclean election, a later leader may have given the same offsets to new records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct LogStart {
+    epoch: i32,
+    offset: i64,
+}
+
+impl LogStart {
+    fn implies(self, other: LogStart) -> bool {
+        self.epoch >= other.epoch && self.offset >= other.offset
+    }
+
+    /// It has a checksum, because a wrong digit would delete records.
+    fn name(self, topic_id: Uuid, partition: i32) -> String {
+        let numbers = format!("{:010}-{:020}", self.epoch, self.offset);
+        format!("{numbers}-{:08x}", crc32c::crc32c(format!("{topic_id}/{partition}/{numbers}").as_bytes()))
+    }
+
+    fn parse(name: &str) -> Option<LogStart> {
+        let (epoch, rest) = name.split_once('-')?;
+        let (offset, _) = rest.split_once('-').filter(|(_, crc)| crc.len() == 8)?;
+        Some(LogStart { epoch: epoch.parse().ok()?, offset: offset.parse().ok()? })
+    }
+}
+
+/// The starts that the store has of one partition.
+#[derive(Debug, Default)]
+pub struct LogStarts {
+    topic_id: Uuid,
+    partition: i32,
+    starts: Vec<LogStart>,
+}
+
+fn topic_folder(storage: &RemoteStorage, topic_id: Uuid) -> String {
+    storage.own_key(&format!("log-starts/{topic_id}/"))
+}
+
+impl LogStarts {
+    pub async fn read(storage: &RemoteStorage, topic_id: Uuid, partition: i32) -> Result<LogStarts, RemoteError> {
+        let (folder, mut starts) = (format!("{}{partition}/", topic_folder(storage, topic_id)), Vec::new());
+        for object in storage.bucket().list(&folder).await? {
+            let name = object.key.strip_prefix(&folder).unwrap_or_default();
+            // A directory may also have files such as `.DS_Store`.
+            let Some(start) = LogStart::parse(name) else { continue };
+            if start.name(topic_id, partition) != name {
+                let reason = "the checksum in its name is wrong".to_owned();
+                return Err(RemoteError::Damaged { object: storage.bucket().url_of(&object.key), reason });
+            }
+            starts.push(start);
+        }
+        Ok(LogStarts { topic_id, partition, starts })
+    }
+
+    /// Returns the lowest start of a log with these epochs. That can lie beyond its end.
+    pub fn of(&self, epochs: &[(i32, i64)]) -> i64 {
+        let within = |start: &LogStart| epochs.iter().find(|it| it.0 > start.epoch).map_or(start.offset, |it| it.1.min(start.offset));
+        self.starts.iter().map(within).max().unwrap_or(0)
+    }
+
+    /// Returns whether the store knows that a log starts at `offset`, which lies in `epoch`.
+    pub fn has(&self, epoch: i32, offset: i64) -> bool {
+        self.starts.iter().any(|known| known.implies(LogStart { epoch, offset }))
+    }
+
+    /// Stores a start, and deletes those that it makes needless. The caller must own the store.
+    pub async fn add(self, storage: &RemoteStorage, epoch: i32, offset: i64) -> Result<(), RemoteError> {
+        let (new, folder) = (LogStart { epoch, offset }, topic_folder(storage, self.topic_id));
+        let key = |start: LogStart| format!("{folder}{}/{}", self.partition, start.name(self.topic_id, self.partition));
+        storage.bucket().put(&key(new), format!("{offset}\n").into()).await?;
+        storage.bucket().head(&key(new)).await?;
+        for &old in self.starts.iter().filter(|old| **old != new && new.implies(**old)) {
+            // One that stays does no harm, and goes with the next start.
+            if storage.bucket().delete(&key(old)).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether any partition of a topic has a start.
+    pub async fn exist(storage: &RemoteStorage, topic_id: Uuid) -> Result<bool, RemoteError> {
+        Ok(!storage.bucket().list(&topic_folder(storage, topic_id)).await?.is_empty())
+    }
+
+    /// Deletes the starts of all partitions of a deleted topic.
+    pub async fn delete_topic(storage: &RemoteStorage, topic_id: Uuid) -> Result<(), RemoteError> {
+        for object in storage.bucket().list(&topic_folder(storage, topic_id)).await? {
+            storage.bucket().delete(&object.key).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,262 @@
+//! Leaders that lack something: records, their log start, or a part of the list of segments.
+
+use std::process::Command;
+
+use ottla::protocol::error_code::ErrorCode;
+
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_until};
+use super::replicas::{ALWAYS_SKIPS, KEEPS_ALL, await_isr, reassign, stop};
+use crate::broker::copy_dir;
+
+const DELAY: &str = "remote.log.delete.delay.ms=3600000";
+const ONE_LIST: &str = "rlmm.config.remote.log.metadata.topic.num.partitions=1";
+const LIST: &str = "__remote_log_metadata-0";
+const UNCLEAN: &str = "unclean.leader.election.enable=true";
+const SWITCH_OFF: &str = "remote.storage.enable=false,remote.log.delete.on.disable=true";
+
+fn break_store(tiered: &Tiered) {
+    std::fs::rename(tiered.store(), tiered.dir.path().join("away")).expect("renamed");
+    std::fs::write(tiered.store(), "").expect("written");
+}
+
+fn mend_store(tiered: &Tiered) {
+    std::fs::remove_file(tiered.store()).expect("removed");
+    std::fs::rename(tiered.dir.path().join("away"), tiered.store()).expect("renamed");
+}
+
+fn lose(tiered: &Tiered, directories: &[&str]) {
+    directories.iter().for_each(|name| std::fs::remove_dir_all(tiered.data(1).join(name)).expect("removed"));
+}
+
+/// Creates a topic whose 35 records stay on the disk, and waits until 30 are uploaded.
+fn upload(tiered: &Tiered, topic: &str, configs: &[&str]) {
+    tiered.create(topic, "1", &[&[KEEPS_ALL], configs].concat());
+    tiered.produce(topic, 0..35);
+    tiered.await_offset(topic, LATEST_TIERED, 29);
+}
+
+/// Removes the segments from offset 20 on.
+fn lose_end(tiered: &Tiered, topic: &str) {
+    for (offset, suffix) in [20, 30].into_iter().flat_map(|offset| ["log", "index", "timeindex"].map(|suffix| (offset, suffix))) {
+        std::fs::remove_file(tiered.data(1).join(format!("{topic}-0/{offset:020}.{suffix}"))).expect("removed");
+    }
+}
+
+fn offsets(tiered: &Tiered, topic: &str) -> (i64, i64) {
+    (tiered.offset(topic, EARLIEST), tiered.offset(topic, -1))
+}
+
+fn stored_starts(tiered: &Tiered) -> Vec<i64> {
+    let names = files(&tiered.store().join("ottla/log-starts"));
+    names.iter().filter_map(|path| path.file_name()?.to_str()?.split('-').nth(1)?.parse().ok()).collect()
+}
+
+/// Waits until a leader has said that it waits for the store, or serves. Returns whether it refuses.
+fn refuses(tiered: &Tiered, topic: &str) -> bool {
+    let refuses = || tiered.node(1).connect().fetch(topic, 0, 0).error_code == ErrorCode::NotLeaderOrFollower.code();
+    wait_until("the leader has decided", || tiered.log(1).contains("serves nobody until it knows the remote records") || !refuses());
+    refuses()
+}
+
+#[test]
+fn an_empty_leader_brings_no_deleted_record_back_and_reuses_no_offset() {
+    let mut tiered = Tiered::start(1, &[ONE_LIST]);
+    for topic in ["cut", "expired", "gone"] {
+        tiered.fill(topic, "1");
+    }
+    assert_eq!(tiered.delete_records("gone", 35), ErrorCode::None);
+    tiered.await_remote_segments("gone", &[]);
+    stop(&mut tiered, 1);
+    tiered.configure(1, &[DELAY]);
+    tiered.start_node(1);
+    tiered.alter("expired", "retention.bytes=20000");
+    tiered.await_offset("expired", EARLIEST, 10);
+    tiered.alter("expired", "retention.bytes=-1");
+    assert_eq!(tiered.delete_records("cut", 25), ErrorCode::None);
+    tiered.take(1).kill();
+
+    lose(&tiered, &["cut-0", "expired-0", "gone-0", LIST]);
+    tiered.start_node(1);
+    assert_eq!(["cut", "expired", "gone"].map(|topic| offsets(&tiered, topic)), [(25, 30), (10, 30), (35, 35)]);
+    tiered.assert_has("cut", 25..30);
+    tiered.produce("gone", 35..37);
+    tiered.assert_has("gone", 35..37);
+}
+
+#[test]
+fn a_reader_of_the_bucket_skips_deleted_records() {
+    let tiered = Tiered::start(1, &[DELAY]);
+    tiered.fill("t", "1");
+    for (start, numbers) in [(15, 15..30), (32, 0..0)] {
+        assert_eq!(tiered.delete_records("t", start), ErrorCode::None);
+        let output =
+            Command::new(env!("CARGO_BIN_EXE_ottla")).args(["consume", "t", "--remote"]).arg(tiered.store()).output().expect("runs");
+        assert!(output.status.success(), "{output:?}");
+        let read: Vec<i64> = String::from_utf8_lossy(&output.stdout).lines().map(|line| line.parse().expect("a number")).collect();
+        assert_eq!(read, Vec::from_iter(numbers));
+    }
+}
+
+#[test]
+fn a_deletion_is_confirmed_only_when_the_store_knows_it() {
+    let tiered = Tiered::start(1, &[DELAY]);
+    tiered.fill("t", "1");
+    assert_eq!(tiered.delete_records("t", 5), ErrorCode::None);
+    break_store(&tiered);
+    assert_eq!(tiered.delete_records("t", 15), ErrorCode::KafkaStorageError);
+    assert_eq!(tiered.offset("t", EARLIEST), 15);
+    mend_store(&tiered);
+    wait_until("the leader has told the store", || stored_starts(&tiered) == [15]);
+    tiered.tool("kafka-topics --delete --topic t");
+    wait_until("the start has gone with its topic", || stored_starts(&tiered).is_empty());
+}
+
+#[test]
+fn an_unclean_leader_takes_the_deletions_that_it_has_missed_but_spares_its_own_records() {
+    let mut tiered = Tiered::start(3, &[DELAY]);
+    tiered.create("t", "1:2", &[UNCLEAN]);
+    tiered.produce("t", 0..15);
+    tiered.await_offset("t", EARLIEST_LOCAL, 10);
+    stop(&mut tiered, 2);
+    tiered.produce("t", 1015..1045);
+    tiered.await_offset("t", EARLIEST_LOCAL, 40);
+    assert_eq!(tiered.delete_records("t", 42), ErrorCode::None);
+    stop(&mut tiered, 1);
+    tiered.start_node(2);
+    tiered.await_offset("t", EARLIEST, 15);
+    tiered.produce("t", 15..45);
+    tiered.await_offset("t", EARLIEST_LOCAL, 40);
+
+    // The stored start is above these offsets, but of an earlier epoch.
+    stop(&mut tiered, 2);
+    std::fs::remove_dir_all(tiered.data(2).join("t-0")).expect("removed");
+    tiered.start_node(2);
+    assert_eq!(offsets(&tiered, "t"), (15, 40));
+    tiered.assert_has("t", 15..40);
+}
+
+#[test]
+fn a_leader_without_its_records_does_not_believe_a_list_that_has_lost_its_end() {
+    for is_store_down in [false, true] {
+        let mut tiered = Tiered::start(1, &[ONE_LIST]);
+        tiered.fill("other", "1");
+        stop(&mut tiered, 1);
+        let earlier = tiered.dir.path().join("earlier");
+        copy_dir(&tiered.data(1).join(LIST), &earlier);
+        tiered.start_node(1);
+        tiered.fill("empty", "1");
+        upload(&tiered, "short", &[]);
+        stop(&mut tiered, 1);
+        lose(&tiered, &["empty-0", LIST]);
+        lose_end(&tiered, "short");
+        copy_dir(&earlier, &tiered.data(1).join(LIST));
+        if is_store_down {
+            break_store(&tiered);
+            tiered.start_node(1);
+            assert!(refuses(&tiered, "empty") && refuses(&tiered, "short"));
+            // This stop is clean, so only the logs can remember.
+            stop(&mut tiered, 1);
+            mend_store(&tiered);
+        }
+        tiered.start_node(1);
+        for topic in ["empty", "short"] {
+            assert_eq!(offsets(&tiered, topic), (0, 30), "{topic}");
+            tiered.assert_has(topic, 0..30);
+        }
+    }
+}
+
+#[test]
+fn an_empty_leader_does_not_take_the_wrong_bucket_for_an_empty_one() {
+    let mut tiered = Tiered::start(1, &[ONE_LIST]);
+    tiered.fill("t", "1");
+    stop(&mut tiered, 1);
+    lose(&tiered, &["t-0", LIST]);
+    tiered.configure(1, &["rsm.config.key.prefix=other/"]);
+    tiered.start_node(1);
+    assert!(refuses(&tiered, "t"));
+    stop(&mut tiered, 1);
+    tiered.configure(1, &["rsm.config.key.prefix="]);
+    tiered.start_node(1);
+    assert_eq!(offsets(&tiered, "t"), (0, 30));
+}
+
+#[test]
+fn a_second_restart_remembers_a_lost_end_until_the_log_is_whole() {
+    let mut tiered = Tiered::start(1, &[]);
+    upload(&tiered, "t", &[]);
+    stop(&mut tiered, 1);
+    lose_end(&tiered, "t");
+    break_store(&tiered);
+    tiered.start_node(1);
+    assert!(refuses(&tiered, "t"));
+    stop(&mut tiered, 1);
+    mend_store(&tiered);
+    tiered.start_node(1);
+    assert_eq!(offsets(&tiered, "t"), (0, 30));
+    tiered.assert_has("t", 0..30);
+
+    stop(&mut tiered, 1);
+    break_store(&tiered);
+    tiered.start_node(1);
+    tiered.produce("t", 30..32);
+}
+
+#[test]
+fn a_lost_end_shows_after_a_kill_before_the_first_checkpoint() {
+    let mut tiered = Tiered::start(1, &[]);
+    upload(&tiered, "t", &[]);
+    tiered.take(1).kill();
+    lose_end(&tiered, "t");
+    std::fs::write(tiered.data(1).join("recovery-point-offset-checkpoint"), "0\n0\n").expect("written");
+    tiered.start_node(1);
+    assert_eq!(offsets(&tiered, "t"), (0, 30));
+}
+
+#[test]
+fn a_replica_that_is_elected_before_its_backfill_loses_nothing() {
+    let mut tiered = Tiered::start(3, &[ALWAYS_SKIPS]);
+    upload(&tiered, "t", &[UNCLEAN]);
+    assert_eq!(tiered.delete_records("t", 3), ErrorCode::None);
+    reassign(&tiered, &[1, 2]);
+    await_isr(&tiered, "t", &[1, 2]);
+    assert!(tiered.local_segments(2, "t")[0] >= 30);
+    stop(&mut tiered, 2);
+    tiered.alter("t", SWITCH_OFF);
+    wait_until("the leader has decided", || tiered.log(1).contains("may still need them") || tiered.remote_segments("t").is_empty());
+    stop(&mut tiered, 1);
+
+    tiered.start_node(2);
+    assert_eq!(offsets(&tiered, "t"), (3, 35));
+    tiered.assert_has("t", 3..35);
+    tiered.produce("t", 35..37);
+    tiered.await_log(2, "broker 1 is down; bring it back");
+    tiered.start_node(1);
+    tiered.await_remote_segments("t", &[]);
+    tiered.assert_has("t", 3..37);
+    await_isr(&tiered, "t", &[1, 2]);
+    stop(&mut tiered, 2);
+    tiered.assert_has("t", 3..37);
+}
+
+#[test]
+fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
+    let mut tiered = Tiered::start(3, &[]);
+    tiered.fill("t", "1:2");
+    tiered.alter("t", UNCLEAN);
+    wait_until("the follower has let go", || tiered.local_segments(2, "t") == [30]);
+    stop(&mut tiered, 2);
+    stop(&mut tiered, 1);
+    tiered.alter("t", SWITCH_OFF);
+    tiered.start_node(2);
+    assert_eq!(offsets(&tiered, "t"), (0, 35));
+    tiered.alter("t", "remote.storage.enable=true");
+    reassign(&tiered, &[2, 3]);
+    await_isr(&tiered, "t", &[2, 3]);
+    wait_until("the lost replica is replaced", || tiered.partition("t").is_some_and(|it| it.replica_nodes == [2, 3]));
+    tiered.assert_has("t", 0..35);
+    tiered.alter("t", SWITCH_OFF);
+    tiered.await_remote_segments("t", &[]);
+    // The leader may have uploaded its active segment for the new replica.
+    assert!(matches!(offsets(&tiered, "t"), (30 | 35, 35)));
+}
