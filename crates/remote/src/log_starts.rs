@@ -7,6 +7,7 @@
 use ottla_wire::common::uuid::Uuid;
 
 use crate::error::RemoteError;
+use crate::segment::SegmentMetadata;
 use crate::storage::RemoteStorage;
 
 /// Says that the records before `offset` are deleted, unless their epoch is above `epoch`. After an
@@ -72,6 +73,13 @@ impl LogStarts {
     /// Returns whether the store knows that a log starts at `offset`, which lies in `epoch`.
     pub fn has(&self, epoch: i32, offset: i64) -> bool {
         self.starts.iter().any(|known| known.implies(LogStart { epoch, offset }))
+    }
+
+    /// Returns whether the log has gone on in a later epoch from an offset within or before this segment,
+    /// whose end is then of a lost history.
+    pub fn have_replaced(&self, segment: &SegmentMetadata) -> bool {
+        let last_epoch = segment.leader_epochs.last().map_or(i32::MAX, |(epoch, _)| *epoch);
+        self.starts.iter().any(|start| start.epoch > last_epoch && start.offset <= segment.end_offset)
     }
 
     /// Stores a start, and deletes those that it makes needless. The caller must own the store.

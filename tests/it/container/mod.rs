@@ -177,7 +177,8 @@ fn a_variable_that_cannot_be_obeyed_is_refused() {
 fn one_variable_gives_the_node_a_bucket() {
     let container = Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{controller} OTTLA_REMOTE={dir}/store");
     let node = container.start();
-    node.connect().create_topic_with("t", 1, &[("internal.segment.bytes", "1500")]);
+    // The records of `batch` are older than the default retention.
+    node.connect().create_topic_with("t", 1, &[("internal.segment.bytes", "1500"), ("retention.ms", "-1")]);
     for _ in 0..2 {
         assert_eq!(node.connect().produce("t", 0, crate::broker::batch(&[&"x".repeat(1000)]), -1).error_code, 0);
     }

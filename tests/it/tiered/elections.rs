@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use ottla::protocol::error_code::ErrorCode;
+use rustix::process::Signal;
 
 use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_until};
 use super::replicas::{ALWAYS_SKIPS, KEEPS_ALL, await_isr, reassign, stop};
@@ -259,4 +260,66 @@ fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
     tiered.await_remote_segments("t", &[]);
     // The leader may have uploaded its active segment for the new replica.
     assert!(matches!(offsets(&tiered, "t"), (30 | 35, 35)));
+}
+
+#[test]
+fn a_paused_empty_leader_that_is_elected_again_continues_after_the_store() {
+    let mut tiered = Tiered::start(3, &[DELAY, "broker.session.timeout.ms=6000"]);
+    tiered.create("t", "3:2", &[UNCLEAN]);
+    assert_eq!(offsets(&tiered, "t"), (0, 0));
+    tiered.node(3).signal(Signal::STOP);
+    await_isr(&tiered, "t", &[2]);
+    tiered.produce("t", 0..35);
+    tiered.await_offset("t", LATEST_TIERED, 29);
+    stop(&mut tiered, 2);
+    tiered.node(3).signal(Signal::CONT);
+    await_isr(&tiered, "t", &[3]);
+    tiered.await_offset("t", -1, 30);
+    tiered.assert_has("t", 0..30);
+}
+
+#[test]
+fn a_replica_that_has_released_all_its_records_continues_after_the_store() {
+    let mut tiered = Tiered::start(3, &[DELAY]);
+    tiered.create("t", "2:3", &[UNCLEAN, "local.retention.ms=1"]);
+    tiered.produce("t", 0..10);
+    wait_until("the follower's disk is empty", || tiered.local_segments(3, "t") == [10]);
+    stop(&mut tiered, 3);
+    tiered.produce("t", 10..30);
+    tiered.await_offset("t", LATEST_TIERED, 29);
+    stop(&mut tiered, 2);
+    tiered.start_node(3);
+    assert_eq!(offsets(&tiered, "t"), (0, 30));
+    tiered.assert_has("t", 0..30);
+}
+
+#[test]
+fn a_restart_of_an_emptied_log_does_not_bring_a_lost_history_back() {
+    let mut tiered = Tiered::start(3, &[DELAY]);
+    tiered.create("t", "2:3", &[UNCLEAN, KEEPS_ALL]);
+    tiered.produce("t", 0..3);
+    stop(&mut tiered, 3);
+    tiered.produce("t", 1003..1035);
+    tiered.await_offset("t", LATEST_TIERED, 29);
+    stop(&mut tiered, 2);
+    tiered.start_node(3);
+    tiered.produce("t", 3..6);
+    assert_eq!(tiered.delete_records("t", 6), ErrorCode::None);
+    stop(&mut tiered, 3);
+    tiered.start_node(3);
+    assert_eq!(offsets(&tiered, "t"), (6, 6));
+}
+
+#[test]
+fn a_follower_backfills_although_the_consent_to_switch_off_was_removed_while_it_was_down() {
+    let mut tiered = Tiered::start(2, &[ALWAYS_SKIPS]);
+    upload(&tiered, "t", &[]);
+    reassign(&tiered, &[1, 2]);
+    await_isr(&tiered, "t", &[1, 2]);
+    assert!(tiered.local_segments(2, "t")[0] >= 30);
+    stop(&mut tiered, 2);
+    tiered.alter("t", SWITCH_OFF);
+    tiered.tool("kafka-configs --alter --topic t --delete-config remote.log.delete.on.disable");
+    tiered.start_node(2);
+    tiered.await_log(2, "now has all records from offset 0 on");
 }

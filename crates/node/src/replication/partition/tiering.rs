@@ -73,12 +73,16 @@ impl<L: ReplicaLog> State<L> {
             };
         }
         let is_clean = self.standing == Standing::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
-        let is_trusted = is_clean || self.standing == Standing::Compared || self.leading_since.is_some() || registration.leader_epoch == 0;
+        let is_unclean = registration.leader_recovery_state != LeaderRecoveryState::Recovered && registration.replicas.len() > 1;
+        // A leader that was paused can read of its successor and of its own return in one change.
+        let has_stayed = self.leading_since.is_some() && !(is_unclean && log.latest_epoch() < Some(registration.leader_epoch));
+        let is_trusted = is_clean || self.standing == Standing::Compared || has_stayed || registration.leader_epoch == 0;
         let has_tiered =
             || [METADATA_TOPIC, OWNER_TOPIC].iter().any(|name| host.image().topics.topic(name).is_some()) || is_restored(&host.image());
         let end = log.log_end_offset();
         // A log that was just rebuilt lacks the markers of the transactions that are open in the store.
-        let is_empty = || log.log_start_offset() == end || (log.local_log_start_offset() == end && log.last_stable_offset() < end);
+        let is_empty =
+            || log.log_start_offset() == end || (log.local_log_start_offset() == end && (is_unclean || log.last_stable_offset() < end));
         let must_ask = !is_trusted && (is_empty() || log.has_lost_end()) && has_tiered();
         match must_ask {
             true => Standing::AwaitsStore,

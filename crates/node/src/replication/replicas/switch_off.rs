@@ -37,7 +37,9 @@ impl Replicas {
         let is_off = config.is_none() && has_followers && (log.is_tiered() || may_be_switched_off(&self.host.image(), &name.topic));
         // A log that is whole now may be about to continue after the store.
         let may_drain = is_off && (log.is_tiered() || log.relies_on_store());
-        let is_shortened = is_off && log.local_log_start_offset() > 0;
+        // Without the config only an earlier start shows it, which a stale checkpoint can feign.
+        let was_tiered = is_off || (config.is_none() && has_followers && log.relies_on_store());
+        let is_shortened = was_tiered && log.local_log_start_offset() > 0;
         let has_changed = {
             let mut state = self.tiers.state();
             let is_done = state.draining.remove(name);

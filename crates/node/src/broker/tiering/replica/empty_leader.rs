@@ -79,7 +79,7 @@ impl Round<'_> {
         let (tiering, history, name) = (self.tiering, &self.history, self.replica.partition.topic_partition());
         let list = self.view(|view| view.list.with_stored(unlisted))?;
         let (view, has_records) = (view(&list, history), history.log_start_offset < history.log_end_offset);
-        if let Some((first, segment)) = view.inheritance(leader_epoch, &[]) {
+        if let Some((first, segment)) = view.inheritance(leader_epoch, &[]).filter(|(_, last)| !starts.have_replaced(last)) {
             let _turn = tiering.limits.searches.turn(SEARCHES).await;
             let end = tiering.tier.download_end(&segment).await.map_err(text)?;
             let epochs = end.epochs()?;
