@@ -105,6 +105,7 @@
 //! | `crates/coordinator` | `coordinator` |
 //! | `crates/service` | not re-exported: HTTP, metrics and health, the log, the signals that stop a server |
 //! | `crates/budget` | not re-exported: it keeps one connector or query from ending its service |
+//! | `crates/balance` | not re-exported: where replicas and leaders belong; pure |
 //! | `crates/client` | `client` |
 //! | `crates/log` | `metadata`, `raft`, `storage` |
 //! | `crates/security` | `security` |

@@ -13,7 +13,7 @@ use ottla::common::loggers;
 /// The parts of `docs/internals/architecture.md`: each one's name, its crates, and the other parts and
 /// single crates that they may use. A `*` stands for any ending.
 const PARTS: &[(&str, &[&str], &[&str])] = &[
-    ("Base", &["wire", "kerberos", "security", "client", "service", "budget", "bucket"], &[]),
+    ("Base", &["wire", "kerberos", "security", "client", "service", "budget", "bucket", "balance"], &[]),
     ("Broker", &["log", "remote", "coordinator", "node", "broker"], &["Base"]),
     ("Formats", &["java", "schema", "data", "serdes", "generator"], &["wire", "security"]),
     ("Tools", &["cli", "tools", "record-tools"], &["Base", "Formats", "log", "remote"]),
@@ -30,6 +30,7 @@ const KEPT_APART: &[(&str, &[&str])] = &[
     // These open no socket.
     ("log", &["security"]),
     ("coordinator", &["security"]),
+    ("balance", &["security"]),
     ("data", &["security"]),
     ("generator", &["security"]),
     ("connect-api", &["security"]),
@@ -208,7 +209,7 @@ fn clocks_and_files_have_one_door() {
     const FILES: [&str; 4] = ["std::fs::", "File::open", "File::create", "OpenOptions"];
     let mut wrong = Vec::new();
     let modules = MAY_USE.iter().map(|(module, _)| *module).filter(|module| !["common", "protocol", "broker"].contains(&name(module)));
-    for module in modules.chain(["coordinator/src"]) {
+    for module in modules.chain(["coordinator/src", "balance/src"]) {
         for file in files_below(&crates().join(module), "rs") {
             let path = file.strip_prefix(root()).expect("below the root").display().to_string();
             let is_test = ["test", "sim.rs", "/model/", "golden"].iter().any(|part| path.contains(part));

@@ -4,10 +4,11 @@
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: it is an error if a broker is too
 //! old for a request, and `unregister` needs `--force` for a broker with a last replica. Beyond
 //! Kafka: `--dry-run`, a question on a terminal before a broker is unregistered, and the commands
-//! that add and remove brokers ([`resize`]) or verify their disks ([`scrub`]). Source:
-//! `org.apache.kafka.tools.ClusterTool`.
+//! that add and remove brokers ([`resize`]), heal and even them out ([`rebalance`]) or verify their
+//! disks ([`scrub`]). Source: `org.apache.kafka.tools.ClusterTool`.
 
 mod plan;
+mod rebalance;
 mod resize;
 mod scrub;
 mod throttles;
@@ -38,6 +39,19 @@ const CONNECTION: [&str; 4] = ["bootstrap-server", "bootstrap-controller", "comm
 /// The options of the commands that move replicas. Controllers do not describe topics or disks.
 const RESIZING: [&str; 7] = [CONNECTION[0], CONNECTION[2], CONNECTION[3], "id", "dry-run", "throttle", "disable-rack-aware"];
 
+const REBALANCING: [&str; 10] = [
+    CONNECTION[0],
+    CONNECTION[2],
+    CONNECTION[3],
+    "dry-run",
+    "throttle",
+    "disable-rack-aware",
+    "leaders-only",
+    "continuous",
+    "heal-after",
+    "even-after",
+];
+
 const COMMANDS: Commands = Commands {
     shared: &[],
     commands: &[
@@ -53,6 +67,7 @@ const COMMANDS: Commands = Commands {
         ToolCommand { name: "add-broker", options: &RESIZING },
         ToolCommand { name: "drain", options: &RESIZING },
         ToolCommand { name: "decommission", options: &RESIZING },
+        ToolCommand { name: "rebalance", options: &REBALANCING },
         ToolCommand { name: "scrub", options: &[CONNECTION[0], CONNECTION[2], CONNECTION[3], "id"] },
         ToolCommand {
             name: "unregister-controller",
@@ -64,12 +79,20 @@ const COMMANDS: Commands = Commands {
 
 fn command() -> Command {
     let [server, config] = connection_args();
-    let command = args::command("kafka-cluster", "Show a cluster's id and nodes; add, drain or remove a broker")
+    let command = args::command("kafka-cluster", "Show a cluster's id and nodes; add, remove or rebalance brokers")
         .arg(COMMANDS.arg())
         .args([
             value("id", "ID", "The node (-i); add-broker, drain, decommission and scrub take several, as in 4,5").alias("i"),
-            value("throttle", "BYTES", "The most bytes a second that each broker copies, such as 50m [default: no limit]"),
+            value(
+                "throttle",
+                "BYTES",
+                "The most bytes a second that each broker copies, such as 10m [default: 50m for rebalance, else no limit]",
+            ),
             flag("disable-rack-aware", "Do not look at the brokers' racks"),
+            flag("leaders-only", "Only even out the leaders, which copies nothing (rebalance)"),
+            flag("continuous", "Keep running, and act whenever it is needed (rebalance)"),
+            value("heal-after", "DURATION", "How long --continuous waits before it replaces lost replicas [default: 15m]"),
+            value("even-after", "DURATION", "How long a skew must last before --continuous evens it out [default: 10m]"),
             flag("dry-run", "Show what would be done, and do nothing"),
             flag("force", "Also a broker that holds a last replica (unregister)"),
             flag("include-fenced-brokers", "Also brokers that are registered but do not serve (list-endpoints)"),
@@ -83,6 +106,7 @@ fn command() -> Command {
              add-broker             Give a broker that runs its share of the replicas and leaders\n  \
              drain                  Cordon a broker, and move all its replicas to the others\n  \
              decommission           Drain a broker, wait until it has stopped, and unregister it\n  \
+             rebalance              Replace lost replicas, relieve full disks, and even out racks, leaders and load\n  \
              unregister             Forget a broker that will not come back\n  \
              unregister-controller  Forget a controller that will not come back\n  \
              scrub                  Have brokers verify every batch on their disks now, and repair the damage\n\n\
@@ -90,6 +114,7 @@ fn command() -> Command {
              kafka-cluster cluster-id --bootstrap-server localhost:9092\n  \
              kafka-cluster add-broker --bootstrap-server localhost:9092 --id 4 --throttle 50m\n  \
              kafka-cluster decommission --bootstrap-server localhost:9092 --id 3 --dry-run\n  \
+             kafka-cluster rebalance --bootstrap-server localhost:9092 --dry-run\n  \
              kafka-cluster unregister --bootstrap-server localhost:9092 --id 3",
         );
     args::with_general_args(command)
@@ -109,6 +134,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         "decommission" => Some(resizing(options, Goal::Decommission)?),
         _ => None,
     };
+    let rebalancing = (command == "rebalance").then(|| rebalance::Request::read(options)).transpose()?;
     let scrubbed = (command == "scrub").then(|| broker_ids(options)).transpose()?;
     let node = match command {
         "unregister" | "unregister-controller" => Some(node_id(options)?),
@@ -120,12 +146,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if fenced && options.has("bootstrap-controller") {
         return Err(Failure::new("The option --include-fenced-brokers is only supported with --bootstrap-server option").into());
     }
-    connect::with_admin(session, options, call, async |session, admin| match (command, node, &request) {
+    connect::with_admin(session, options, call, async |session, admin| match (command, node, &rebalancing, &request) {
         ("cluster-id", ..) => cluster_id(session, admin).await,
-        ("unregister", Some(broker), _) => unregister(session, admin, broker, options.has("dry-run"), options.has("force")).await,
-        ("unregister-controller", Some(id), _) => unregister_controller::run(session, admin, id, options.has("dry-run")).await,
+        ("unregister", Some(broker), ..) => unregister(session, admin, broker, options.has("dry-run"), options.has("force")).await,
+        ("unregister-controller", Some(id), ..) => unregister_controller::run(session, admin, id, options.has("dry-run")).await,
         ("api-versions", ..) => broker_api_versions::show(session, admin).await,
         (.., Some(request)) => Box::pin(resize::run(session, admin, request)).await,
+        (.., Some(request), _) => Box::pin(rebalance::run(session, admin, request)).await,
         ("scrub", ..) => Box::pin(scrub::run(session, admin, scrubbed.as_deref().unwrap_or_default())).await,
         _ => list_endpoints(session, admin, fenced).await,
     })

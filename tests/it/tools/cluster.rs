@@ -74,6 +74,12 @@ async fn the_last_replica_is_given_up_only_by_force() {
         ("drain|--id|1,x", "--id takes a number, not 'x'"),
         ("drain|--id|1|--force", "drain does not take --force"),
         ("add-broker|--id|1|--throttle|0", "--throttle must be above 0"),
+        ("rebalance|--id|1", "rebalance does not take --id"),
+        ("rebalance|--throttle|0", "--throttle must be above 0"),
+        ("rebalance|--continuous|--dry-run", "--continuous and --dry-run cannot be used together"),
+        ("rebalance|--heal-after|1m", "--heal-after works only with --continuous"),
+        ("rebalance|--continuous|--even-after|soon", "--even-after: 'soon' is not a duration"),
+        ("rebalance|--continuous", "add --yes"),
         ("add-broker|--id|1|--throttle|fast", "--throttle takes bytes a second"),
         ("add-broker|--id|1|--throttle|10MB", "can mean 10000000 or 10485760"),
     ] {

@@ -202,6 +202,7 @@ const CHANGES: &[&str] = &[
     "kafka-client-metrics --alter --name m --interval 60000",
     "kafka-client-metrics --delete --name m",
     "kafka-cluster add-broker --id 1 --throttle 1m",
+    "kafka-cluster rebalance",
     "kafka-cluster unregister --id 1 --force",
     "kafka-configs --alter --topic t --add-config retention.ms=1",
     "kafka-configs --alter --broker-defaults --add-config log.cleaner.threads=2",

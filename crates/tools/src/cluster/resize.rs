@@ -6,9 +6,8 @@
 //!
 //! Invariant: the cluster holds all state, so the same command continues after any interruption.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::Write;
-use std::time::Duration;
 
 use ottla_wire::internal::Collect;
 use serde_json::json;
@@ -22,6 +21,7 @@ use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ElectionType
 use crate::common::topic_partition::TopicPartition;
 use crate::counts::counted;
 use crate::exit::{Exit, Failure};
+use crate::moves::start::{PATIENCE, PAUSE, start};
 use crate::moves::summary::Move;
 use crate::moves::{guard, ids};
 use crate::output::{Format, print_json};
@@ -34,11 +34,7 @@ use crate::signals::Signals;
 /// the lists of throttled replicas below the limit for a config's value.
 const PARTITIONS_AT_ONCE: usize = 500;
 
-/// The time that a change gets to reach the controller or all brokers.
-const PATIENCE: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(200);
-
-const AGAIN: &str = "run this command again to go on";
+pub(super) const AGAIN: &str = "run this command again to go on";
 
 pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
     let mut plan = plan(session, admin, request).await?;
@@ -139,13 +135,15 @@ async fn execute(session: &mut Session, admin: &Admin, request: &Request, plan: 
         if parts > 1 && !session.quiet() {
             session.warn(format_args!("part {} of {parts}", at + 1));
         }
-        plan.throttles.set(admin, moves).await?;
-        let refusal = start(admin, moves).await;
+        plan.throttles.set(admin, moves, &[]).await?;
+        let refusal = start(admin, moves).await.pop_first();
         // Even after a refusal the other partitions move, and they need the throttle until they
         // end.
         reassign_partitions::wait_for(session, admin, moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect_map()).await?;
         plan.throttles.clear(session, admin, leaving).await?;
-        refusal?;
+        if let Some((partition, error)) = refusal {
+            return Err(Failure::new(format!("{partition} cannot be moved: {error}")).into());
+        }
         finish(session, admin, moves).await?;
     }
     plan.throttles.clear(session, admin, leaving).await?;
@@ -173,30 +171,6 @@ async fn cordon(session: &mut Session, admin: &Admin, goal: Goal, brokers: &[i32
         }
     }
     Ok(())
-}
-
-/// Starts the moves, and returns the first refusal.
-async fn start(admin: &Admin, moves: &[Move]) -> Result<(), Failure> {
-    let mut targets: BTreeMap<TopicPartition, Option<Vec<i32>>> =
-        moves.iter().map(|it| (it.partition.clone(), Some(it.to.clone()))).collect_map();
-    let end = Instant::now() + PATIENCE;
-    // If the plan rests on old metadata, it must not change a replication factor by accident.
-    let mut allows_factor_change = false;
-    loop {
-        let mut results = admin.alter_partition_reassignments_with(&targets, allows_factor_change).await;
-        results.retain(|_, result| result.as_ref().is_err_and(|error| !error.is(ErrorCode::UnknownTopicOrPartition)));
-        targets.retain(|partition, _| results.contains_key(partition));
-        let Some((partition, Err(error))) = results.pop_first() else { return Ok(()) };
-        if error.is_unsupported_version() && !allows_factor_change {
-            // Clusters before Kafka 4.1 cannot check the factor.
-            allows_factor_change = true;
-        } else if error.is(ErrorCode::InvalidReplicaAssignment) && Instant::now() < end {
-            // The controller learns from a heartbeat that a broker is no longer cordoned.
-            sleep(PAUSE).await;
-        } else {
-            return Err(Failure::new(format!("{partition} cannot be moved: {error}")));
-        }
-    }
 }
 
 /// Waits until the brokers know that the moves have ended, and elects the preferred leaders.

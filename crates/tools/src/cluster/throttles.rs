@@ -1,9 +1,11 @@
-//! The throttles of `add-broker`, `drain` and `decommission`, which remove only what they have set.
+//! The throttles of `add-broker`, `drain`, `decommission` and `rebalance`, which remove only what
+//! they have set.
 //!
 //! A command may be killed and run again on another machine, so the cluster itself must say which
 //! throttles are the command's. Brokers read the entries of a topic's list of throttled replicas as
 //! numbers, and leading zeros mean nothing to them. The commands use them as marks: `07:3` is their
 //! entry for partition 7 on broker 3, and `07:03` says that they have set that broker's rate too.
+//! `rebalance` writes `007:03`, and `007:003` for the rate of moves between that broker's directories.
 //!
 //! Invariant: the marks are written before a rate, and removed after it.
 
@@ -13,7 +15,10 @@ use ottla_wire::internal::Collect;
 
 use crate::brokers::{Registered, down};
 use crate::client::ClientError;
-use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource};
+use crate::client::admin::{
+    Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource, TopicPartitionReplica,
+};
+use crate::common::topic_partition::TopicPartition;
 use crate::exit::Failure;
 use crate::moves::summary::Move;
 use crate::protocol::error_code::ErrorCode;
@@ -24,28 +29,47 @@ use crate::session::Session;
 struct Side {
     replicas: &'static str,
     rate: &'static str,
+    /// What stands before a broker whose rate the command has set.
+    mark: &'static str,
 }
 
-const LEADER: Side = Side { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate" };
-const FOLLOWER: Side = Side { replicas: "follower.replication.throttled.replicas", rate: "follower.replication.throttled.rate" };
-const SIDES: [Side; 2] = [LEADER, FOLLOWER];
+const LEADER: Side = Side { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate", mark: "0" };
+const FOLLOWER: Side = Side { replicas: "follower.replication.throttled.replicas", rate: "follower.replication.throttled.rate", mark: "0" };
+/// This rate holds for all moves between directories, so the list only keeps the marks.
+const DIRECTORY: Side = Side { replicas: FOLLOWER.replicas, rate: "replica.alter.log.dirs.io.max.bytes.per.second", mark: "00" };
+const SIDES: [Side; 3] = [LEADER, FOLLOWER, DIRECTORY];
 
-/// The throttled replicas of topics.
-type Lists = BTreeMap<(String, Side), BTreeSet<String>>;
+/// The configs of a topic that list its throttled replicas.
+pub(super) const LISTS: [&str; 2] = [LEADER.replicas, FOLLOWER.replicas];
+
+/// What stands before the partition in the entries of each command.
+const OF_RESIZING: &str = "0";
+const OF_REBALANCING: &str = "00";
+
+/// The throttled replicas, by topic and config.
+type Lists = BTreeMap<(String, &'static str), BTreeSet<String>>;
 
 type Changes = BTreeMap<ConfigResource, Vec<AlterConfigOp>>;
 
-fn is_marked(number: &str) -> bool {
-    number.len() > 1 && number.starts_with('0')
+/// Returns the leading zeros of a number.
+fn mark(number: &str) -> &str {
+    &number[..number.len().saturating_sub(number.trim_start_matches('0').len().max(1))]
 }
 
-fn is_own(entry: &str) -> bool {
-    entry.split_once(':').is_some_and(|(partition, _)| is_marked(partition))
+fn is_own(owner: &str, entry: &str) -> bool {
+    entry.split_once(':').is_some_and(|(partition, _)| mark(partition) == owner)
 }
 
-/// Returns the broker of an own entry if its rate is the command's too.
-fn rate_of(entry: &str) -> Option<i32> {
-    entry.split_once(':').filter(|(_, broker)| is_marked(broker))?.1.parse().ok()
+/// Returns the partition and the broker of an entry.
+fn numbers(entry: &str) -> Option<(i32, i32)> {
+    let (partition, broker) = entry.split_once(':')?;
+    partition.parse().ok().zip(broker.parse().ok())
+}
+
+/// Returns the rate that an own entry of this list marks as the command's too.
+fn rate_of(list: &str, entry: &str) -> Option<(i32, Side)> {
+    let (_, broker) = entry.split_once(':')?;
+    broker.parse().ok().zip(SIDES.into_iter().find(|side| side.replicas == list && side.mark == mark(broker)))
 }
 
 pub(super) fn broker(id: i32) -> ConfigResource {
@@ -65,17 +89,17 @@ async fn alter(admin: &Admin, changes: &Changes) -> Result<(), ClientError> {
 /// Returns the lists that are not empty, of the topics whose configs the user may read.
 async fn lists(admin: &Admin, topics: BTreeSet<&str>) -> Result<Lists, ClientError> {
     let topics: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
-    let names = SIDES.map(|side| side.replicas.to_owned());
+    let names = LISTS.map(str::to_owned);
     let mut lists = Lists::new();
     for (topic, configs) in admin.describe_configs(&topics, Some(names.as_slice()), false, false).await {
         let configs = match configs {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::TopicAuthorizationFailed) => continue,
             other => other?,
         };
-        for side in SIDES {
-            let value = configs.iter().find(|config| config.name == side.replicas).and_then(|config| config.value.as_deref());
+        for list in LISTS {
+            let value = configs.iter().find(|config| config.name == list).and_then(|config| config.value.as_deref());
             for entry in value.unwrap_or_default().split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
-                lists.entry((topic.name.clone(), side)).or_default().insert(entry.to_owned());
+                lists.entry((topic.name.clone(), list)).or_default().insert(entry.to_owned());
             }
         }
     }
@@ -83,16 +107,30 @@ async fn lists(admin: &Admin, topics: BTreeSet<&str>) -> Result<Lists, ClientErr
 }
 
 /// The throttles that this command or an interrupted one has set.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Throttles {
+    owner: &'static str,
     /// The limit of each broker in bytes per second.
     rate: Option<u64>,
     own: Lists,
     /// The rates that somebody else has set. They stay as they are.
     foreign_rates: BTreeSet<(i32, Side)>,
+    /// The values that the command has given each rate. A broker shows one for a moment after it was
+    /// replaced or deleted.
+    own_values: BTreeMap<(i32, Side), BTreeSet<String>>,
+    /// The rates that have this run's value.
+    written: BTreeSet<(i32, Side)>,
+    /// The brokers of which the user knows that they are down with a rate.
+    told_down: BTreeSet<i32>,
 }
 
 impl Throttles {
+    fn of(owner: &'static str, mut lists: Lists, rate: Option<u64>) -> Throttles {
+        lists.values_mut().for_each(|entries| entries.retain(|entry| is_own(owner, entry)));
+        lists.retain(|_, entries| !entries.is_empty());
+        Throttles { owner, rate, own: lists, ..Throttles::default() }
+    }
+
     /// Reads what is set on the brokers and on `topics`. Returns an error if `moves` cannot get the
     /// rate.
     pub(super) async fn read(
@@ -102,90 +140,166 @@ impl Throttles {
         moves: &[Move],
         rate: Option<u64>,
     ) -> anyhow::Result<Throttles> {
-        let mut own = lists(admin, topics).await?;
-        for ((topic, side), entries) in &mut own {
+        let lists = lists(admin, topics).await?;
+        for ((topic, list), entries) in &lists {
             if rate.is_some() && entries.contains("*") && moves.iter().any(|it| it.partition.topic == *topic) {
-                let failure = Failure::new(format!("topic '{topic}' has a throttle of its own, {}=*", side.replicas));
+                let failure = Failure::new(format!("topic '{topic}' has a throttle of its own, {list}=*"));
                 return Err(failure.advise("delete that config, or leave out --throttle and set the rates with kafka-configs").into());
             }
-            entries.retain(|entry| is_own(entry));
         }
-        own.retain(|_, entries| !entries.is_empty());
-        let mut throttles = Throttles { rate, own, foreign_rates: BTreeSet::new() };
-        if rate.is_none() || moves.is_empty() {
-            return Ok(throttles);
-        }
-        let own_rates = throttles.own_rates();
-        let names = SIDES.map(|side| side.rate.to_owned());
-        let running: Vec<ConfigResource> = Registered::of(admin).await?.running().into_iter().map(broker).collect();
-        for (resource, configs) in admin.describe_configs(&running, Some(names.as_slice()), false, false).await {
-            let (id, configs) = (resource.name.parse::<i32>()?, configs?);
-            for side in SIDES {
-                let is_set = configs.iter().any(|config| config.name == side.rate && config.source == ConfigSource::DynamicBrokerConfig);
-                if is_set && !own_rates.contains(&(id, side)) {
-                    session.warn(format_args!("broker {id} has its own {}, which stays and counts instead of --throttle", side.rate));
-                    throttles.foreign_rates.insert((id, side));
-                }
-            }
+        let mut throttles = Throttles::of(OF_RESIZING, lists, rate);
+        if rate.is_some() && !moves.is_empty() {
+            let running = Registered::of(admin).await?.running();
+            throttles.read_rates(session, admin, running.into_iter().flat_map(|id| [(id, LEADER), (id, FOLLOWER)]).collect_set()).await?;
         }
         Ok(throttles)
+    }
+
+    /// Reads what an earlier `rebalance` has left on `topics`.
+    pub(super) async fn of_rebalancing(admin: &Admin, topics: BTreeSet<&str>, rate: u64) -> Result<Throttles, ClientError> {
+        Ok(Throttles::of(OF_REBALANCING, lists(admin, topics).await?, Some(rate)))
+    }
+
+    /// Finds out which of these rates somebody else has set, and says so once.
+    async fn read_rates(&mut self, session: &mut Session, admin: &Admin, rates: BTreeSet<(i32, Side)>) -> Result<(), ClientError> {
+        let (marked, names) = (self.own_rates(), SIDES.map(|side| side.rate.to_owned()));
+        let brokers: Vec<ConfigResource> = rates.iter().map(|(id, _)| *id).collect_set().into_iter().map(broker).collect();
+        let described = admin.describe_configs(&brokers, Some(names.as_slice()), false, false).await;
+        for key @ (id, side) in rates {
+            let Some(configs) = described.get(&broker(id)) else { continue };
+            let config = configs.as_ref().map_err(ClientError::clone)?.iter().find(|config| config.name == side.rate);
+            // Only the rate of directories can also be set in the file, or for all brokers.
+            let is_set = |source: ConfigSource| {
+                source == ConfigSource::DynamicBrokerConfig || (side == DIRECTORY && source != ConfigSource::DefaultConfig)
+            };
+            let Some(value) = config.filter(|config| is_set(config.source)).map(|config| config.value.clone().unwrap_or_default()) else {
+                self.foreign_rates.remove(&key);
+                self.written.remove(&key);
+                continue;
+            };
+            if marked.contains(&key) {
+                self.own_values.entry(key).or_insert_with(|| BTreeSet::from([value.clone()]));
+            }
+            if self.own_values.get(&key).is_some_and(|values| values.contains(&value)) {
+                self.foreign_rates.remove(&key);
+            } else if self.foreign_rates.insert(key) {
+                session.warn(format_args!("broker {id} has its own {}, which stays and counts instead of --throttle", side.rate));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.own.is_empty()
     }
 
-    fn own_rates(&self) -> BTreeSet<(i32, Side)> {
-        let mut rates: BTreeSet<(i32, Side)> = BTreeSet::new();
-        for ((_, side), entries) in &self.own {
-            rates.extend(entries.iter().filter_map(|entry| rate_of(entry)).map(|id| (id, *side)));
-        }
-        rates
+    /// Returns the brokers that the command's entries name.
+    pub(super) fn brokers(&self) -> BTreeSet<i32> {
+        self.own.values().flatten().filter_map(|entry| numbers(entry)).map(|(_, id)| id).collect_set()
     }
 
-    /// Limits the copies of these moves. A broker that is down cannot take a rate, and needs none.
-    pub(super) async fn set(&mut self, admin: &Admin, moves: &[Move]) -> Result<(), ClientError> {
+    /// Returns whether the command has marked the copy of a partition on a broker.
+    pub(super) fn has_marked(&self, partition: &TopicPartition, id: i32) -> bool {
+        let entries = self.own.get(&(partition.topic.clone(), FOLLOWER.replicas));
+        entries.into_iter().flatten().any(|entry| numbers(entry) == Some((partition.partition, id)))
+    }
+
+    fn own_rates(&self) -> BTreeSet<(i32, Side)> {
+        self.own.iter().flat_map(|((_, list), entries)| entries.iter().filter_map(move |entry| rate_of(list, entry))).collect_set()
+    }
+
+    /// Does the same as [`Throttles::set`] for a command that runs long, so that people may have set
+    /// rates since it began.
+    pub(super) async fn set_checked(
+        &mut self,
+        session: &mut Session,
+        admin: &Admin,
+        moves: &[Move],
+        shifts: &[TopicPartitionReplica],
+    ) -> Result<(), ClientError> {
+        let (running, mut rates) = (Registered::of(admin).await?.running(), self.own_rates());
+        rates.extend(throttled(moves, shifts).into_iter().map(|(_, id, side)| (id, side)));
+        rates.retain(|(id, _)| running.contains(id));
+        self.read_rates(session, admin, rates).await?;
+        self.set(admin, moves, shifts).await
+    }
+
+    /// Limits the copies of these moves, and of the `shifts` between directories. A broker that is down
+    /// cannot take a rate, and needs none.
+    pub(super) async fn set(&mut self, admin: &Admin, moves: &[Move], shifts: &[TopicPartitionReplica]) -> Result<(), ClientError> {
         let Some(rate) = self.rate else { return Ok(()) };
         let running = Registered::of(admin).await?.running();
         let mut new = Lists::new();
-        for one in moves.iter().filter(|it| !it.added().is_empty()) {
-            for (side, brokers) in [(LEADER, one.from.clone()), (FOLLOWER, one.added())] {
-                for id in brokers.into_iter().filter(|id| running.contains(id)) {
-                    let mark = if self.foreign_rates.contains(&(id, side)) { "" } else { "0" };
-                    new.entry((one.partition.topic.clone(), side)).or_default().insert(format!("0{}:{mark}{id}", one.partition.partition));
-                }
-            }
+        for (partition, id, side) in throttled(moves, shifts).into_iter().filter(|(_, id, _)| running.contains(id)) {
+            let mark = if self.foreign_rates.contains(&(id, side)) { "" } else { side.mark };
+            new.entry((partition.topic.clone(), side.replicas))
+                .or_default()
+                .insert(format!("{}{}:{mark}{id}", self.owner, partition.partition));
         }
         let mut topics = Changes::new();
-        for ((topic, side), entries) in new {
-            let own = self.own.entry((topic.clone(), side)).or_default();
-            let entries: Vec<String> = entries.into_iter().filter(|entry| own.insert(entry.clone())).collect();
-            if !entries.is_empty() {
-                change(&mut topics, ConfigResource::topic(topic), side.replicas, AlterConfigOpType::Append, Some(entries.join(",")));
-            }
+        for ((topic, list), entries) in new {
+            // Brokers do not append an entry that the list has.
+            let value = entries.iter().map(String::as_str).collect::<Vec<_>>().join(",");
+            change(&mut topics, ConfigResource::topic(&topic), list, AlterConfigOpType::Append, Some(value));
+            self.own.entry((topic, list)).or_default().extend(entries);
         }
         alter(admin, &topics).await?;
-        let mut brokers = Changes::new();
-        for (id, side) in self.own_rates().into_iter().filter(|(id, _)| running.contains(id)) {
+        let (mut brokers, mut rates) = (Changes::new(), self.own_rates());
+        rates.retain(|key| running.contains(&key.0) && !self.foreign_rates.contains(key) && !self.written.contains(key));
+        for &(id, side) in &rates {
             change(&mut brokers, broker(id), side.rate, AlterConfigOpType::Set, Some(rate.to_string()));
+            self.own_values.entry((id, side)).or_default().insert(rate.to_string());
         }
-        alter(admin, &brokers).await
+        alter(admin, &brokers).await?;
+        self.written.append(&mut rates);
+        Ok(())
     }
 
     /// Removes the command's throttles. The marks of a broker that is down stay for the next run,
     /// unless it is `leaving` the cluster.
     pub(super) async fn clear(&mut self, session: &mut Session, admin: &Admin, leaving: &[i32]) -> Result<(), ClientError> {
-        if self.own.is_empty() {
+        self.clear_except(session, admin, leaving, Lists::new()).await
+    }
+
+    /// Removes the throttles of all partitions but the `moving` ones. With `keeps_rates` it leaves each
+    /// rate and one mark for it, because the moves of others may rely on them.
+    pub(super) async fn release(
+        &mut self,
+        session: &mut Session,
+        admin: &Admin,
+        moving: &BTreeSet<TopicPartition>,
+        keeps_rates: bool,
+    ) -> Result<(), ClientError> {
+        let (mut kept, mut rates) = (self.own.clone(), BTreeSet::new());
+        for ((topic, list), entries) in &mut kept {
+            let moves =
+                |entry: &str| numbers(entry).is_some_and(|(number, _)| moving.contains(&TopicPartition::new(topic.as_str(), number)));
+            entries.retain(|entry| moves(entry) || (keeps_rates && rate_of(list, entry).is_some_and(|rate| rates.insert(rate))));
+        }
+        self.clear_except(session, admin, &[], kept).await
+    }
+
+    async fn clear_except(&mut self, session: &mut Session, admin: &Admin, leaving: &[i32], mut kept: Lists) -> Result<(), ClientError> {
+        kept.retain(|_, entries| !entries.is_empty());
+        if kept == self.own {
             return Ok(());
         }
         let registered = Registered::of(admin).await?;
-        let (running, rates) = (registered.running(), self.own_rates());
+        let (running, mut rates) = (registered.running(), self.own_rates());
+        for ((_, list), entries) in &kept {
+            entries.iter().filter_map(|entry| rate_of(list, entry)).for_each(|rate| _ = rates.remove(&rate));
+        }
+        self.told_down.retain(|id| registered.is_down(*id));
+        let mut waiting: BTreeSet<(i32, Side)> = rates.iter().copied().filter(|(id, _)| registered.is_down(*id)).collect_set();
+        rates.retain(|(id, _)| running.contains(id));
+        self.read_rates(session, admin, rates.clone()).await?;
         let mut brokers = Changes::new();
-        for (id, side) in rates.iter().filter(|(id, _)| running.contains(id)) {
+        for (id, side) in rates.difference(&self.foreign_rates) {
             change(&mut brokers, broker(*id), side.rate, AlterConfigOpType::Delete, None);
         }
+        self.written.retain(|rate| !rates.contains(rate));
         alter(admin, &brokers).await?;
-        for id in rates.iter().map(|(id, _)| *id).filter(|id| registered.is_down(*id)).collect_set() {
+        for id in waiting.iter().map(|(id, _)| *id).filter(|id| self.told_down.insert(*id)) {
             // Only a broker itself takes a change of its configs.
             session.warn(down(id).advise(if leaving.contains(&id) {
                 "its throttled rate stays and limits nothing; if its id is used again, delete the rate with kafka-configs"
@@ -193,23 +307,39 @@ impl Throttles {
                 "run this command again when it is back, to remove its throttle"
             }));
         }
-        let now = lists(admin, self.own.keys().map(|(topic, _)| topic.as_str()).collect_set()).await?;
-        let mut topics = Changes::new();
-        for (key, own) in &mut self.own {
-            let stays = |entry: &String| rate_of(entry).is_some_and(|id| registered.is_down(id) && !leaving.contains(&id));
-            let gone: Vec<String> = own.iter().filter(|entry| !stays(entry)).cloned().collect();
-            let has_others = now.get(key).is_some_and(|entries| !entries.is_subset(own));
-            own.retain(stays);
-            let (topic, name) = (ConfigResource::topic(&key.0), key.1.replicas);
-            if own.is_empty() && !has_others {
-                change(&mut topics, topic, name, AlterConfigOpType::Delete, None);
-            } else if !gone.is_empty() {
-                change(&mut topics, topic, name, AlterConfigOpType::Subtract, Some(gone.join(",")));
+        waiting.retain(|(id, _)| !leaving.contains(id));
+        for (key, entries) in &self.own {
+            for entry in entries.iter().filter(|entry| rate_of(key.1, entry).is_some_and(|rate| waiting.remove(&rate))) {
+                kept.entry(key.clone()).or_default().insert(entry.clone());
             }
         }
-        self.own.retain(|_, entries| !entries.is_empty());
-        alter(admin, &topics).await
+        let changed: Vec<_> = self.own.iter().filter(|(key, entries)| kept.get(*key) != Some(*entries)).collect();
+        let now = lists(admin, changed.iter().map(|((topic, _), _)| topic.as_str()).collect_set()).await?;
+        let mut topics = Changes::new();
+        for (key, entries) in changed {
+            let (topic, stay) = (ConfigResource::topic(&key.0), kept.get(key));
+            if stay.is_none() && now.get(key).into_iter().flatten().all(|entry| is_own(self.owner, entry)) {
+                change(&mut topics, topic, key.1, AlterConfigOpType::Delete, None);
+            } else {
+                let gone: Vec<&str> =
+                    entries.iter().filter(|entry| stay.is_none_or(|stay| !stay.contains(*entry))).map(String::as_str).collect();
+                change(&mut topics, topic, key.1, AlterConfigOpType::Subtract, Some(gone.join(",")));
+            }
+        }
+        alter(admin, &topics).await?;
+        self.own = kept;
+        Ok(())
     }
+}
+
+/// Returns each replica that sends or receives a copy.
+fn throttled<'a>(moves: &'a [Move], shifts: &'a [TopicPartitionReplica]) -> Vec<(&'a TopicPartition, i32, Side)> {
+    let mut all: Vec<_> = shifts.iter().map(|it| (&it.topic_partition, it.broker_id, DIRECTORY)).collect();
+    for one in moves.iter().filter(|it| !it.added().is_empty()) {
+        all.extend(one.from.iter().map(|id| (&one.partition, *id, LEADER)));
+        all.extend(one.added().into_iter().map(|id| (&one.partition, id, FOLLOWER)));
+    }
+    all
 }
 
 #[cfg(test)]
@@ -217,8 +347,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_leading_zero_is_a_mark() {
-        assert_eq!(["0:1", "10:0", "*", "00:1", "07:00"].map(is_own), [false, false, false, true, true]);
-        assert_eq!(["00:0", "00:10", "00:00", "07:03"].map(rate_of), [None, None, Some(0), Some(3)]);
+    fn the_leading_zeros_say_whose_an_entry_and_a_rate_are() {
+        let entries = ["0:1", "10:0", "*", ":", "é:1", "00:1", "07:00", "000:1", "007:1"];
+        let of = |owner| entries.into_iter().filter(|entry| is_own(owner, entry)).collect::<Vec<_>>();
+        assert_eq!([of(OF_RESIZING), of(OF_REBALANCING)], [["00:1", "07:00"], ["000:1", "007:1"]]);
+        assert_eq!(
+            ["00:0", "00:10", "00:00", "07:03", "007:003"].map(|entry| rate_of(FOLLOWER.replicas, entry)),
+            [None, None, Some((0, FOLLOWER)), Some((3, FOLLOWER)), Some((3, DIRECTORY))]
+        );
     }
 }

@@ -2,19 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use ottla_balance::Volume;
+
 use super::Sizes;
 use super::spread::{Broker, Brokers, State};
 use crate::brokers::Registered;
-use crate::client::admin::{Admin, LogDirDescription, ReplicaInfo};
+use crate::client::admin::{Admin, LogDirDescription};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::Failure;
 use crate::session::Session;
-
-/// A plan leaves this part of a volume free, for the records that arrive meanwhile.
-const RESERVE: u64 = 20;
-
-/// Other programs' files lower the reserve, but not below this.
-const LEAST_SHARED_RESERVE: u64 = 1 << 30;
 
 /// No partition counts as larger than this, so that sums cannot overflow whatever a broker says.
 const LARGEST: i64 = 1 << 43;
@@ -48,7 +44,7 @@ impl Disks {
                     let held = disks.held.entry(broker.id).or_default();
                     for (partition, replica) in directories.into_values().flat_map(|directory| directory.replicas) {
                         let size = disks.sizes.entry(partition.clone()).or_default();
-                        *size = counted_size(&replica).max(*size);
+                        *size = counted_size(replica.size).max(*size);
                         held.push(partition);
                     }
                     intake
@@ -76,25 +72,8 @@ impl Disks {
     }
 }
 
-fn counted_size(replica: &ReplicaInfo) -> u64 {
-    replica.size.clamp(0, LARGEST).unsigned_abs()
-}
-
-struct Volume {
-    total: u64,
-    usable: u64,
-    /// The bytes of this broker's replicas.
-    held: u64,
-    is_open: bool,
-}
-
-impl Volume {
-    /// The reserve is a part of the space that the broker has or can get. A part of the whole volume
-    /// would bar a laptop with 40 GB free on a disk of 1 TB.
-    fn room(&self) -> u64 {
-        let of_broker = (self.held.saturating_add(self.usable) / RESERVE).max(LEAST_SHARED_RESERVE);
-        self.usable.saturating_sub(of_broker.min(self.total / RESERVE))
-    }
+pub(crate) fn counted_size(size: i64) -> u64 {
+    size.clamp(0, LARGEST).unsigned_abs()
 }
 
 /// Returns whether a broker with these directories takes replicas, and how many bytes. Brokers
@@ -102,15 +81,15 @@ impl Volume {
 fn intake(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u64>) {
     let is_cordoned = !directories.is_empty() && directories.values().all(|it| it.is_cordoned || it.error.is_some());
     // Directories on one volume report the same numbers, and the volume counts once.
-    let mut volumes: BTreeMap<(i64, i64), Volume> = BTreeMap::new();
+    let mut volumes: BTreeMap<(i64, i64), (Volume, bool)> = BTreeMap::new();
     for directory in directories.values().filter(|it| it.error.is_none()) {
         let Some((total, usable)) = directory.total_bytes.zip(directory.usable_bytes) else { continue };
-        let volume = Volume { total: total.unsigned_abs(), usable: usable.unsigned_abs(), held: 0, is_open: false };
-        let volume = volumes.entry((total, usable)).or_insert(volume);
-        volume.held = directory.replicas.values().map(counted_size).fold(volume.held, u64::saturating_add);
-        volume.is_open |= is_cordoned || !directory.is_cordoned;
+        let volume = Volume { total: total.unsigned_abs(), usable: usable.unsigned_abs(), held: 0 };
+        let (volume, is_open) = volumes.entry((total, usable)).or_insert((volume, false));
+        volume.held = directory.replicas.values().map(|it| counted_size(it.size)).fold(volume.held, u64::saturating_add);
+        *is_open |= is_cordoned || !directory.is_cordoned;
     }
-    let room = volumes.values().filter(|it| it.is_open).map(Volume::room).reduce(u64::saturating_add);
+    let room = volumes.values().filter(|(_, is_open)| *is_open).map(|(volume, _)| volume.room()).reduce(u64::saturating_add);
     match room {
         _ if is_cordoned => (State::Cordoned, room),
         Some(0) => (State::Full, room),
@@ -121,6 +100,7 @@ fn intake(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::admin::ReplicaInfo;
 
     fn of(directories: &[(i64, i64, bool)]) -> (State, Option<u64>) {
         let directory = |&(total, usable, is_cordoned): &(i64, i64, bool)| LogDirDescription {

@@ -1,14 +1,16 @@
 //! What the tools that move replicas share: `kafka-reassign-partitions`, and the commands of
-//! `kafka-cluster` that add and remove brokers.
+//! `kafka-cluster` that add and remove brokers or rebalance them.
 //!
 //! [`disks`] asks the brokers for sizes and free space, [`spread`] makes a plan from them,
 //! [`summary`] says what the plan costs, [`stalls`] warns if it holds up producers, and [`guard`]
-//! refuses what would lose replicas.
+//! refuses what would lose replicas. [`start`] begins the moves, and [`progress`] shows them.
 
 pub(crate) mod disks;
 pub(crate) mod guard;
+pub(crate) mod progress;
 pub(crate) mod spread;
 pub(crate) mod stalls;
+pub(crate) mod start;
 pub(crate) mod summary;
 
 use std::collections::BTreeMap;

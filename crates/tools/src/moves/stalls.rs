@@ -12,7 +12,7 @@ use super::summary::Move;
 use crate::client::admin::{Admin, ConfigResource};
 use crate::session::Session;
 
-const MIN_ISR: &str = "min.insync.replicas";
+pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 
 /// Leaves out the topics whose configs the user may not read.
 pub(crate) async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {

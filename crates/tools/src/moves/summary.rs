@@ -43,6 +43,38 @@ impl Move {
     }
 }
 
+/// The size of a plan.
+pub(crate) struct Cost {
+    pub(crate) partitions: usize,
+    pub(crate) bytes: u64,
+    /// The most bytes that one broker sends or receives.
+    pub(crate) busiest: u64,
+    pub(crate) throttle: Option<u64>,
+}
+
+impl Cost {
+    /// Returns the time that the busiest broker needs at this rate.
+    fn seconds(&self, rate: u64) -> u64 {
+        self.busiest.div_ceil(rate.max(1)).min(1 << 40)
+    }
+
+    pub(crate) fn estimated_seconds(&self) -> Option<u64> {
+        self.throttle.filter(|rate| *rate > 0).map(|rate| self.seconds(rate))
+    }
+
+    /// Returns the size and the time in one line.
+    pub(crate) fn line(&self) -> String {
+        let size = format!("{} to change, {} to copy", counted(self.partitions, "partition"), HumanBytes(self.bytes));
+        let time = |rate| HumanDuration(Duration::from_secs(self.seconds(rate)));
+        match self.throttle {
+            _ if self.bytes == 0 => size,
+            Some(0) => format!("{size}, which never ends with a throttle of 0"),
+            Some(rate) => format!("{size}, about {} at {}/s a broker", time(rate), HumanBytes(rate)),
+            None => format!("{size} without a throttle, about {} if a broker copies {}/s", time(EXAMPLE_RATE), HumanBytes(EXAMPLE_RATE)),
+        }
+    }
+}
+
 /// What a broker has of the plan's partitions.
 #[derive(Clone, Copy, Debug, Default)]
 struct Share {
@@ -107,21 +139,13 @@ impl Summary {
         self.moves.iter().map(Move::bytes).sum()
     }
 
-    /// Returns the time that the busiest broker needs at this rate.
-    fn seconds(&self, rate: u64) -> u64 {
-        self.brokers.values().map(|it| it.sent.max(it.received)).max().unwrap_or(0).div_ceil(rate.max(1)).min(1 << 40)
+    fn cost(&self) -> Cost {
+        let busiest = self.brokers.values().map(|it| it.sent.max(it.received)).max().unwrap_or(0);
+        Cost { partitions: self.moves.len(), bytes: self.bytes(), busiest, throttle: self.throttle }
     }
 
-    /// Returns the size and the time in one line.
     pub(crate) fn line(&self) -> String {
-        let size = format!("{} to change, {} to copy", counted(self.moves.len(), "partition"), HumanBytes(self.bytes()));
-        let time = |rate| HumanDuration(Duration::from_secs(self.seconds(rate)));
-        match self.throttle {
-            _ if self.bytes() == 0 => size,
-            Some(0) => format!("{size}, which never ends with a throttle of 0"),
-            Some(rate) => format!("{size}, about {} at {}/s a broker", time(rate), HumanBytes(rate)),
-            None => format!("{size} without a throttle, about {} if a broker copies {}/s", time(EXAMPLE_RATE), HumanBytes(EXAMPLE_RATE)),
-        }
+        self.cost().line()
     }
 
     pub(crate) fn moves_table(&self) -> Table {
@@ -192,7 +216,7 @@ impl Summary {
         };
         json!({
             "bytes": self.bytes(),
-            "estimatedSeconds": self.throttle.filter(|rate| *rate > 0).map(|rate| self.seconds(rate)),
+            "estimatedSeconds": self.cost().estimated_seconds(),
             "brokers": self.brokers.iter().map(broker).collect::<Vec<Value>>(),
             "moves": self.moves.iter().map(one).collect::<Vec<Value>>(),
         })

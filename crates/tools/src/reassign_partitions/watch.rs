@@ -4,9 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use indicatif::{HumanBytes, HumanDuration, ProgressBar, ProgressStyle};
-use tokio::time::Instant;
-
 use super::plan::{self, Plan};
 use super::verify::{LogDirState, log_dir_states};
 use crate::brokers::Registered;
@@ -14,57 +11,9 @@ use crate::client::ClientError;
 use crate::client::admin::{Admin, PartitionReassignment, TopicPartitionReplica};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::Exit;
+use crate::moves::progress::{Copied, Progress};
 use crate::session::Session;
 use crate::signals::Signals;
-
-/// The size of a new replica in bytes: the part that was copied, and the total.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Copied {
-    done: u64,
-    total: u64,
-}
-
-/// The progress of all copies.
-#[derive(Debug, Default)]
-struct Progress {
-    copies: BTreeMap<TopicPartitionReplica, Copied>,
-    partitions: usize,
-    moving: usize,
-    /// The recent speed in bytes per second.
-    rate: f64,
-}
-
-impl Progress {
-    fn sum(&self) -> Copied {
-        self.copies.values().fold(Copied::default(), |sum, copy| Copied { done: sum.done + copy.done, total: sum.total + copy.total })
-    }
-
-    /// Stores the current state of the copies. A copy that is no longer listed is complete.
-    fn update(&mut self, moving: usize, now: BTreeMap<TopicPartitionReplica, Copied>, elapsed: Duration) {
-        let before = self.sum().done;
-        for (replica, copy) in &mut self.copies {
-            copy.done = now.get(replica).map_or(copy.total, |copy| copy.done);
-        }
-        self.copies.extend(now);
-        self.moving = moving;
-        let seconds = elapsed.as_secs_f64();
-        if seconds > 0.0 {
-            let latest = self.sum().done.saturating_sub(before) as f64 / seconds;
-            self.rate = if self.rate > 0.0 { 0.7 * self.rate + 0.3 * latest } else { latest };
-        }
-    }
-
-    fn text(&self) -> String {
-        let Copied { done, total } = self.sum();
-        let partitions = format!("{} of {} partitions", self.partitions.saturating_sub(self.moving), self.partitions);
-        let bytes = format!("{} of {}", HumanBytes(done), HumanBytes(total));
-        if self.rate < 1.0 || self.moving == 0 {
-            return format!("{partitions}, {bytes}");
-        }
-        let left = Duration::from_secs_f64((total.saturating_sub(done) as f64 / self.rate).min(1e9));
-        format!("{partitions}, {bytes}, {}/s, {:#} left", HumanBytes(self.rate as u64), HumanDuration(left))
-    }
-}
 
 /// Waits until no partition of the plan is moving. Ctrl-C ends only the watching, and not the
 /// moves.
@@ -80,40 +29,15 @@ pub(super) async fn follow(session: &mut Session, admin: &Admin, plan: &Plan, ev
 
 /// Shows the progress until no partition of the plan is moving.
 pub(super) async fn until_done(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<()> {
-    let bar = (session.terminals.stderr && !session.quiet()).then(|| ProgressBar::new(0));
-    if let (Some(bar), Ok(style)) = (&bar, ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}")) {
-        bar.set_style(style);
-    }
-    let mut progress = Progress { partitions: plan.partitions.len(), ..Progress::default() };
-    let mut last = Instant::now();
-    let mut told = String::new();
+    let mut progress = Progress::of(plan.partitions.len());
     loop {
         let (moving, copies) = look(admin, plan).await?;
-        let elapsed = if progress.copies.is_empty() { Duration::ZERO } else { last.elapsed() };
-        last = Instant::now();
-        progress.update(moving, copies, elapsed);
-        match &bar {
-            Some(bar) => {
-                let Copied { done, total } = progress.sum();
-                bar.set_length(total);
-                bar.set_position(done);
-                bar.set_message(progress.text());
-            }
-            None if !session.quiet() && told != progress.text() => {
-                told = progress.text();
-                session.warn(&told);
-            }
-            None => {}
-        }
+        progress.show(session, moving, copies);
         if moving == 0 {
-            break;
+            return Ok(());
         }
         tokio::time::sleep(every).await;
     }
-    if let Some(bar) = &bar {
-        bar.finish_and_clear();
-    }
-    Ok(())
 }
 
 /// Returns how many partitions of the plan are moving, and how much of each new replica was copied.
@@ -180,32 +104,4 @@ async fn between_directories(admin: &Admin, replicas: &[&TopicPartitionReplica])
         }
     }
     copies
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MIB: u64 = 1 << 20;
-
-    fn copies(all: &[(i32, u64, u64)]) -> BTreeMap<TopicPartitionReplica, Copied> {
-        let copy = |(partition, done, total): &(i32, u64, u64)| {
-            (plan::replica(&TopicPartition::new("t", *partition), 2), Copied { done: done * MIB, total: total * MIB })
-        };
-        all.iter().map(copy).collect()
-    }
-
-    #[test]
-    fn bytes_and_time_left_follow_the_copies() {
-        let mut progress = Progress { partitions: 2, ..Progress::default() };
-        progress.update(2, copies(&[(0, 0, 100), (1, 0, 20)]), Duration::ZERO);
-        assert_eq!(progress.text(), "0 of 2 partitions, 0 B of 120.00 MiB");
-        progress.update(2, copies(&[(0, 10, 100), (1, 10, 20)]), Duration::from_secs(2));
-        assert_eq!(progress.text(), "0 of 2 partitions, 20.00 MiB of 120.00 MiB, 10.00 MiB/s, 10s left");
-        // The second copy is complete, and no longer listed.
-        progress.update(1, copies(&[(0, 20, 100)]), Duration::from_secs(2));
-        assert_eq!(progress.text(), "1 of 2 partitions, 40.00 MiB of 120.00 MiB, 10.00 MiB/s, 8s left");
-        progress.update(0, copies(&[]), Duration::from_secs(8));
-        assert_eq!(progress.text(), "2 of 2 partitions, 120.00 MiB of 120.00 MiB");
-    }
 }

@@ -1,34 +1,20 @@
-use std::cell::Cell;
-
 use super::*;
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
+use crate::tests::{LOOKS, MIB, Random};
 
-const MIB: u64 = 1 << 20;
+type Assignment = super::Assignment<usize>;
+type Sizes = BTreeMap<usize, u64>;
+
 const EVEN: Wish = Wish { replication_factor: None, is_even: true };
-
-thread_local! {
-    static LOOKS: Cell<u64> = const { Cell::new(0) };
-}
-
-/// Counts one look of the planner at a partition.
-pub(super) fn count_look() {
-    LOOKS.set(LOOKS.get() + 1);
-}
 
 fn brokers(racks: &[Option<&str>]) -> Brokers {
     (1..).zip(racks).map(|(id, rack)| (id, Broker { rack: rack.map(str::to_owned), ..Broker::default() })).collect()
 }
 
-fn name(number: usize) -> TopicPartition {
-    TopicPartition::new("t", number as i32)
-}
-
 fn partitions(replicas: &[&[i32]]) -> Assignment {
-    replicas.iter().enumerate().map(|(at, replicas)| (name(at), replicas.to_vec())).collect()
+    replicas.iter().enumerate().map(|(at, replicas)| (at, replicas.to_vec())).collect()
 }
 
-fn plan(old: &Assignment, sizes: &Sizes, brokers: &Brokers, wish: Wish) -> Result<Assignment, Failure> {
+fn plan(old: &Assignment, sizes: &Sizes, brokers: &Brokers, wish: Wish) -> Result<Assignment, TooFewBrokers<usize>> {
     spread(old, &Assignment::new(), sizes, brokers, wish)
 }
 
@@ -51,8 +37,8 @@ fn scattered(random: &mut Random, count: usize, brokers: i32, factor: usize) -> 
     let mut ids: Vec<i32> = (1..=brokers).collect();
     for number in 0..count {
         random.shuffle(&mut ids);
-        assignment.insert(name(number), ids[..factor].to_vec());
-        sizes.insert(name(number), if random.one_in(4) { 0 } else { (20 + random.below(80)) * MIB });
+        assignment.insert(number, ids[..factor].to_vec());
+        sizes.insert(number, if random.one_in(4) { 0 } else { (20 + random.below(80)) * MIB });
     }
     (assignment, sizes)
 }
@@ -71,7 +57,7 @@ fn the_replication_factor_grows_into_other_racks_and_shrinks_from_the_end() {
     assert_eq!(spread_out(&[&[1], &[3]], &brokers, to(2)), [[1, 3], [3, 2]]);
     assert_eq!(spread_out(&[&[1, 3, 2]], &brokers, to(2)), [[1, 3]]);
     let error = plan(&partitions(&[&[1]]), &Sizes::new(), &brokers, to(4)).unwrap_err();
-    assert_eq!(error.message, "t-0 cannot have 4 replicas: there are 3 brokers for it");
+    assert_eq!((error.partition, error.count, error.usable), (0, 4, 3));
 }
 
 #[test]
@@ -84,8 +70,8 @@ fn new_brokers_get_their_share() {
 
 #[test]
 fn a_large_and_a_small_topic_are_both_spread() {
-    let old: Assignment = (0..16).map(|at| (name(at), vec![1, 2, 3])).collect();
-    let sizes: Sizes = (0..16).map(|at| (name(at), if at < 8 { 10 * MIB } else { MIB / 8 })).collect();
+    let old: Assignment = (0..16).map(|at| (at, vec![1, 2, 3])).collect();
+    let sizes: Sizes = (0..16).map(|at| (at, if at < 8 { 10 * MIB } else { MIB / 8 })).collect();
     let new = plan(&old, &sizes, &brokers(&[None; 4]), EVEN).unwrap();
     assert_eq!([1, 2, 3, 4].map(|id| bytes_on(&new, &sizes, id)), [6 * (10 * MIB + MIB / 8); 4]);
 }
@@ -94,12 +80,12 @@ fn a_large_and_a_small_topic_are_both_spread() {
 fn the_error_names_the_broker_that_lacks_room() {
     let mut brokers = brokers(&[None; 2]);
     brokers.insert(2, Broker { room: Some(15), ..Broker::default() });
-    let sizes = Sizes::from([(name(0), 10), (name(1), 10)]);
+    let sizes = Sizes::from([(0, 10), (1, 10)]);
     let error = plan(&partitions(&[&[1, 3], &[1, 3]]), &sizes, &brokers, Wish::default()).unwrap_err();
-    assert_eq!(error.to_string(), "t-1 cannot have 2 replicas: there are 1 brokers for it; broker 2 is too full");
+    assert_eq!((error.partition, error.count, error.usable, error.obstacle.as_deref()), (1, 2, 1, Some("broker 2 is too full")));
     brokers.insert(2, Broker { state: State::Settled, ..Broker::default() });
     let error = plan(&partitions(&[&[1, 3]]), &sizes, &brokers, Wish::default()).unwrap_err();
-    assert!(error.to_string().contains("only added brokers get replicas, and not broker 2"), "{error}");
+    assert!(error.obstacle.unwrap().contains("only added brokers get replicas, and not broker 2"));
 }
 
 #[test]

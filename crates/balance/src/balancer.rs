@@ -1,0 +1,427 @@
+//! Carries plans out, a few moves at a time. Each round takes the time and the cluster as it is, and
+//! returns the requests to send and what to tell the operator.
+//!
+//! Invariants:
+//! - It asks only for reassignments to as many replicas, for their cancellation, and for elections of
+//!   preferred leaders. So it never loses a record: the controller drops a replica only when the new
+//!   ones are in sync.
+//! - It cancels only its own moves. A new balancer knows them by the marks in their throttles.
+//! - Its timers begin when it first sees something, so a new balancer begins them again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::band::Gate;
+use crate::clearing::{Clearing, Place};
+use crate::cluster::{Cluster, Name};
+use crate::layout::{Layout, Scope};
+use crate::moving::{self, Obstacle, Seats, Stage};
+use crate::planner::{self, Move, Plan};
+use crate::reasons::{Cause, Hindrance, Measure, Reason, Trouble};
+use crate::rest::Rest;
+use crate::volume::FULL;
+
+/// A partition is copied for the sake of an even load at most once in this time.
+const MOVES_EVERY: Duration = Duration::from_secs(6 * 3600);
+/// A move that gains nothing for this long is reported.
+const STALLED_AFTER: Duration = Duration::from_secs(600);
+/// The time that a change gets to show in the metadata.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The time for which a partition is left alone after its move has failed.
+const BACKOFF: Duration = Duration::from_secs(60);
+/// How long planned moves wait for room or for a replica to catch up, while nothing else moves. A
+/// broker deletes a replica's files a minute after it has left.
+const BLOCKED_FOR: Duration = Duration::from_secs(120);
+/// A plan that is being carried out is made again after this time, or when the brokers change.
+const PLAN_LIFE: Duration = Duration::from_secs(300);
+
+/// How long something must last before a balancer acts on it unasked.
+#[derive(Clone, Copy, Debug)]
+pub struct Timers {
+    pub heal_after: Duration,
+    pub even_after: Duration,
+}
+
+impl Default for Timers {
+    fn default() -> Timers {
+        Timers { heal_after: Duration::from_secs(15 * 60), even_after: Duration::from_secs(10 * 60) }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// It has made a new plan of this many moves and bytes.
+    Planned {
+        moves: usize,
+        bytes: u64,
+    },
+    Done(Move),
+    /// The move was cancelled, or will not begin.
+    GivenUp(Move, Cause),
+    /// The move gains nothing. Its brokers must copy more than `needs` bytes a second.
+    Stalled {
+        name: Name,
+        needs: u64,
+    },
+    /// It comes once for as long as the hindrance lasts.
+    Hindered(Hindrance),
+}
+
+/// What to do now.
+#[derive(Debug, Default)]
+pub struct Round {
+    /// The reassignments to cancel.
+    pub cancel: Vec<Name>,
+    /// The moves to throttle, to mark and then to begin.
+    pub begin: Vec<Move>,
+    /// The partitions whose preferred leaders to elect.
+    pub elect: Vec<Name>,
+    pub events: Vec<Event>,
+    /// Whether somebody else has moves under way, which may rely on the rates of the throttles.
+    pub do_others_move: bool,
+}
+
+#[derive(Debug)]
+struct Running {
+    one: Move,
+    stage: Stage,
+    /// When it has reached its stage or, while it copies, has last gained.
+    since: Duration,
+    /// The bytes that each copy has.
+    copied: Vec<u64>,
+    least_lag: u64,
+    is_stalled: bool,
+    cancelled: Option<Cause>,
+}
+
+impl Running {
+    fn new(one: Move, now: Duration) -> Running {
+        let copied = vec![0; one.copies.len()];
+        Running { one, stage: Stage::Copying, since: now, copied, least_lag: u64::MAX, is_stalled: false, cancelled: None }
+    }
+}
+
+/// What a plan rests on: the losses that are due, why evening pauses, and each broker's obstacle and
+/// whether it has a full volume.
+type Basis = (BTreeSet<Reason>, Option<Cause>, Vec<(i32, Option<Cause>, bool)>);
+
+#[derive(Debug, Default)]
+pub struct Balancer {
+    /// `None` if it carries out only the plan that a person has seen.
+    timers: Option<Timers>,
+    is_leaders_only: bool,
+    /// When each loss is healed.
+    due_at: BTreeMap<Reason, Duration>,
+    skewed_since: BTreeMap<Measure, Duration>,
+    /// The measures that the current plan evens out.
+    evening: BTreeSet<Measure>,
+    /// What the current plan rests on, and when it was made.
+    basis: Option<(Basis, Duration)>,
+    rest: Option<Rest>,
+    clearing: Clearing,
+    undeleted: BTreeMap<Place, u64>,
+    queue: Vec<Move>,
+    blocked_since: Option<Duration>,
+    running: BTreeMap<Name, Running>,
+    /// The replicas of the moves that have just ended, and how long other metadata counts as old.
+    ended: BTreeMap<Name, (Vec<i32>, Duration)>,
+    resting_until: BTreeMap<Name, Duration>,
+    barred_until: BTreeMap<Name, Duration>,
+    told: BTreeSet<(Trouble, Cause)>,
+}
+
+impl Balancer {
+    /// Returns a balancer that makes its own plans.
+    pub fn continuous(timers: Timers, is_leaders_only: bool) -> Balancer {
+        Balancer { timers: Some(timers), is_leaders_only, ..Balancer::default() }
+    }
+
+    /// Makes one plan for a person, and returns a balancer that carries out only that. It waits for
+    /// no timer. `resumes` says that an earlier run was interrupted, so evening has begun.
+    pub fn once(now: Duration, cluster: &Cluster, is_leaders_only: bool, resumes: bool) -> (Balancer, Plan) {
+        let mut balancer = Balancer { is_leaders_only, ..Balancer::default() };
+        if !is_leaders_only {
+            balancer.due_at = cluster.losses().into_iter().map(|loss| (loss, now)).collect();
+        }
+        balancer.adopt(now, cluster);
+        let mut scope = balancer.scope(now, cluster);
+        // Traffic is known only from a short sample, so it must be far from even.
+        scope.gates.extend([Measure::Bytes, Measure::Replicas].map(|measure| (measure, if resumes { Gate::Open } else { Gate::Near })));
+        let mut plan = planner::plan(cluster, &scope);
+        balancer.queue.clone_from(&plan.moves);
+        plan.moves.splice(..0, balancer.running.values().map(|it| it.one.clone()));
+        (balancer, plan)
+    }
+
+    /// Returns whether no move runs or waits.
+    pub fn is_idle(&self) -> bool {
+        self.queue.is_empty() && self.running.is_empty()
+    }
+
+    /// Returns whether a volume still has the files of replicas that have left. Another balancer would
+    /// take it for fuller than it is.
+    pub fn awaits_deletion(&self) -> bool {
+        !self.undeleted.is_empty()
+    }
+
+    /// Returns the next time at which a loss is healed.
+    pub fn next_timer(&self, now: Duration) -> Option<Duration> {
+        self.due_at.values().copied().filter(|at| *at > now).min()
+    }
+
+    /// Returns the moves that have begun, with the bytes that each copy has.
+    pub fn running(&self) -> impl Iterator<Item = (&Move, &[u64])> {
+        self.running.values().map(|it| (&it.one, it.copied.as_slice()))
+    }
+
+    /// Returns the moves that have not begun.
+    pub fn waiting(&self) -> &[Move] {
+        &self.queue
+    }
+
+    /// Notes that a move of the last round could not begin.
+    pub fn refused(&mut self, now: Duration, name: &Name) {
+        self.running.remove(name);
+        self.barred_until.insert(name.clone(), now + BACKOFF);
+    }
+
+    /// Notes that the cluster could not be seen. A broker may have been back meanwhile, so the timers
+    /// begin again.
+    pub fn lose_sight(&mut self) {
+        self.due_at.clear();
+        self.skewed_since.clear();
+    }
+
+    /// `now` is the time since any fixed moment.
+    pub fn round(&mut self, now: Duration, cluster: &Cluster) -> Round {
+        let mut round = Round::default();
+        let losses = cluster.losses();
+        let has_too_many_down = cluster.has_too_many_down(&losses);
+        // When the network is back, the brokers need time to return.
+        self.due_at.retain(|loss, _| losses.contains(loss) && !has_too_many_down);
+        if let Some(timers) = self.timers.filter(|_| !self.is_leaders_only && !has_too_many_down) {
+            losses.into_iter().for_each(|loss| _ = self.due_at.entry(loss).or_insert(now.saturating_add(timers.heal_after)));
+        }
+        self.ended.retain(|_, (_, until)| *until > now);
+        self.resting_until.retain(|_, until| *until > now);
+        self.barred_until.retain(|_, until| *until > now);
+        self.adopt(now, cluster);
+        self.undeleted = self.clearing.update(now, cluster, |id| self.running.values().any(|it| it.one.from.contains(&id)));
+        self.follow(now, cluster, !has_too_many_down, &mut round);
+        let scope = self.scope(now, cluster);
+        let mut layout = Layout::new(cluster, &scope);
+        round.do_others_move = layout.do_others_move;
+        if let Some(timers) = self.timers {
+            self.replan(now, &layout, scope, timers, &mut round);
+        }
+        self.begin(now, &mut layout, &mut round);
+        round
+    }
+
+    fn scope(&self, now: Duration, cluster: &Cluster) -> Scope {
+        // A broker that lags still lists the old and the new replicas together. A plan on that would
+        // raise the replication factor.
+        let is_old = |name: &Name, to: &[i32]| {
+            cluster.find(name).map(|at| &cluster.partitions[at]).is_some_and(|it| it.target.is_none() && it.replicas != to)
+        };
+        let unsettled = self.ended.iter().filter(|(name, (to, _))| is_old(name, to)).map(|(name, _)| name);
+        Scope {
+            is_leaders_only: self.is_leaders_only,
+            due: self.due_at.iter().filter(|(_, at)| **at <= now).map(|(loss, _)| *loss).collect(),
+            own: self.running.keys().chain(unsettled).cloned().collect(),
+            resting: self.resting_until.keys().cloned().collect(),
+            barred: self.barred_until.keys().cloned().collect(),
+            relieving: self.queue.iter().filter_map(|it| if let Reason::VolumeFull(id) = it.reason { Some(id) } else { None }).collect(),
+            undeleted: self.undeleted.clone(),
+            ..Scope::of_skew()
+        }
+    }
+
+    fn adopt(&mut self, now: Duration, cluster: &Cluster) {
+        for (at, one) in moving::marked(cluster) {
+            self.running.entry(one.name.clone()).or_insert_with(|| {
+                self.clearing.note(now, cluster, at, &one);
+                Running::new(one, now)
+            });
+        }
+    }
+
+    /// Looks at each move that has begun.
+    fn follow(&mut self, now: Duration, cluster: &Cluster, may_act: bool, round: &mut Round) {
+        let mut stalled = Vec::new();
+        for (name, mut it) in std::mem::take(&mut self.running) {
+            let Some(at) = cluster.find(&name) else {
+                round.events.push(Event::GivenUp(it.one, Cause::Deleted));
+                continue;
+            };
+            let (partition, stage) = (&cluster.partitions[at], moving::stage(cluster, at, &it.one));
+            if std::mem::replace(&mut it.stage, stage) != stage {
+                it.since = now;
+            }
+            let (waited, mut ended) = (now.saturating_sub(it.since), None);
+            match stage {
+                Stage::Done => {
+                    self.ended.insert(name, (it.one.to.clone(), now + PATIENCE));
+                    round.events.push(Event::Done(it.one));
+                    continue;
+                }
+                Stage::Electing if waited > PATIENCE => ended = Some(Cause::NotElected),
+                Stage::Electing => round.elect.extend(may_act.then(|| name.clone())),
+                Stage::Astray(cause) => {
+                    // Only the controller lists reassignments, so another target is not old news.
+                    let is_back = it.cancelled.is_some() && partition.replicas.iter().all(|id| it.one.from.contains(id));
+                    ended = (waited > PATIENCE || is_back || partition.target.is_some()).then(|| it.cancelled.unwrap_or(cause));
+                }
+                Stage::Copying => {
+                    if let Some(cause) = moving::should_cancel(cluster, at, &it.one).filter(|_| may_act && partition.target.is_some()) {
+                        it.cancelled = Some(cause);
+                        round.cancel.push(name.clone());
+                    }
+                    it.copied = moving::copied(cluster, at, &it.one);
+                    let lag = it.copied.iter().fold(0, |lag: u64, copied| lag.saturating_add(partition.size.saturating_sub(*copied)));
+                    if lag < it.least_lag {
+                        (it.least_lag, it.since, it.is_stalled) = (lag, now, false);
+                    } else if waited >= STALLED_AFTER && !std::mem::replace(&mut it.is_stalled, true) {
+                        stalled.push(name.clone());
+                    }
+                }
+            }
+            match ended {
+                Some(cause) => self.give_up(now, it.one, cause, round),
+                None => _ = self.running.insert(name, it),
+            }
+        }
+        round.events.extend(stalled.into_iter().map(|name| Event::Stalled { needs: self.needs(cluster, &name), name }));
+    }
+
+    fn give_up(&mut self, now: Duration, one: Move, cause: Cause, round: &mut Round) {
+        // Without a pause the next plan could choose the same move, and fail in the same way.
+        if !matches!(cause, Cause::Down(_) | Cause::Returned(_)) {
+            self.barred_until.insert(one.name.clone(), now + BACKOFF);
+        }
+        round.events.push(Event::GivenUp(one, cause));
+        self.basis = None;
+        // A person who cancels a move does not want the next ones either.
+        if cause == Cause::Changed {
+            round.events.extend(self.queue.drain(..).map(|one| Event::GivenUp(one, Cause::Stopped)));
+            self.skewed_since.clear();
+        }
+    }
+
+    /// Returns the rate at which producers write to the copies that share a throttle with this one.
+    fn needs(&self, cluster: &Cluster, name: &Name) -> u64 {
+        let (mut rates, mut own) = (BTreeMap::<(i32, bool), u64>::new(), Vec::new());
+        for it in self.running.values().filter(|it| it.stage == Stage::Copying) {
+            let Some(partition) = cluster.find(&it.one.name).map(|at| &cluster.partitions[at]) else { continue };
+            for copy in &it.one.copies {
+                let sender = partition.leader.filter(|_| !it.one.from.contains(&copy.broker));
+                for side in sender.map(|id| (id, true)).into_iter().chain([(copy.broker, false)]) {
+                    let rate = rates.entry(side).or_default();
+                    *rate = rate.saturating_add(partition.rate);
+                    own.extend((it.one.name == *name).then_some(side));
+                }
+            }
+        }
+        own.iter().filter_map(|side| rates.get(side)).copied().max().unwrap_or(0)
+    }
+
+    fn replan(&mut self, now: Duration, layout: &Layout<'_>, mut scope: Scope, timers: Timers, round: &mut Round) {
+        let is_full = |volumes: &[usize]| volumes.iter().any(|volume| layout.spaces[*volume].room(FULL) < 0);
+        let basis = (scope.due.clone(), layout.pause, layout.nodes.iter().map(|it| (it.id, it.obstacle, is_full(&it.volumes))).collect());
+        let is_fresh = self.basis.as_ref().is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < PLAN_LIFE);
+        if is_fresh && !self.is_idle() {
+            return;
+        }
+        if self.is_idle() || layout.pause.is_some() {
+            self.evening.clear();
+        }
+        self.basis = Some((basis, now));
+        let present = Rest::of(layout);
+        self.rest = self.rest.take().filter(|rest| layout.pause.is_none() && rest.lasts(&present));
+        let is_at_rest = self.rest.is_some();
+        // The number of leaders does not waver.
+        scope.gates.retain(|measure, _| !is_at_rest || *measure == Measure::Leaders);
+        scope.gates.extend(self.evening.iter().map(|measure| (*measure, Gate::Open)));
+        let mut plan = planner::plan(layout.cluster, &scope);
+        let mut hindrances = std::mem::take(&mut plan.hindrances);
+        if plan.moves.is_empty() && self.running.is_empty() && layout.pause.is_none() {
+            self.rest.get_or_insert(present);
+        }
+
+        self.skewed_since.retain(|measure, _| plan.evened.contains(measure));
+        let (mut due, mut early) = (self.evening.clone(), BTreeSet::new());
+        for measure in plan.evened.difference(&self.evening) {
+            let since = *self.skewed_since.entry(*measure).or_insert(now);
+            if now.saturating_sub(since) >= timers.even_after {
+                due.insert(*measure)
+            } else {
+                early.insert(*measure)
+            };
+        }
+        if !early.is_empty() {
+            // Whatever is evened out changes the leaders, so they go with it.
+            scope.gates.retain(|measure, _| due.contains(measure) || (*measure == Measure::Leaders && !due.is_empty()));
+            plan = planner::plan(layout.cluster, &scope);
+            early.retain(|measure| !plan.evened.contains(measure));
+            let waits = |measure| Hindrance { trouble: Trouble::Unmended(Reason::Skew(measure)), cause: Cause::Waiting, partitions: None };
+            hindrances.extend(early.into_iter().map(waits));
+        }
+        self.skewed_since.retain(|measure, _| !plan.evened.contains(measure));
+        self.evening.append(&mut plan.evened);
+
+        let told = std::mem::replace(&mut self.told, hindrances.iter().map(|it| (it.trouble, it.cause)).collect());
+        // A skew that was not looked for is still there.
+        self.told.extend(told.iter().copied().filter(|(trouble, cause)| is_at_rest && !trouble.is_serious() && *cause != Cause::Waiting));
+        round.events.extend(hindrances.into_iter().filter(|it| !told.contains(&(it.trouble, it.cause))).map(Event::Hindered));
+        if !plan.moves.is_empty() && plan.moves != self.queue {
+            let bytes = plan.moves.iter().map(Move::bytes).fold(0, u64::saturating_add);
+            round.events.push(Event::Planned { moves: plan.moves.len(), bytes });
+        }
+        self.queue = plan.moves;
+    }
+
+    /// Begins the planned moves that may begin, in their order.
+    fn begin(&mut self, now: Duration, layout: &mut Layout<'_>, round: &mut Round) {
+        let cluster = layout.cluster;
+        // Healing waits only for other healing.
+        let (mut all, mut healing) = (Seats::default(), Seats::default());
+        let mut seat = |one: &Move, leader: Option<i32>, must: bool| {
+            let is_seated = must || if one.reason.is_healing() { &healing } else { &all }.are_free(one, leader);
+            if is_seated {
+                all.take(one, leader);
+                if one.reason.is_healing() {
+                    healing.take(one, leader);
+                }
+            }
+            is_seated
+        };
+        for it in self.running.values() {
+            seat(&it.one, cluster.find(&it.one.name).and_then(|at| cluster.partitions[at].leader), true);
+        }
+        let has_waited = self.blocked_since.is_some_and(|since| now.saturating_sub(since) > BLOCKED_FOR);
+        for one in std::mem::take(&mut self.queue) {
+            let Some(at) = cluster.find(&one.name) else {
+                round.events.push(Event::GivenUp(one, Cause::Deleted));
+                continue;
+            };
+            match moving::may_begin(layout, at, &one) {
+                Ok(volumes) if seat(&one, cluster.partitions[at].leader, false) => {
+                    volumes.into_iter().for_each(|volume| layout.spaces[volume].free -= layout.parts[at].size);
+                    if !one.copies.is_empty() {
+                        self.resting_until.insert(one.name.clone(), now + MOVES_EVERY);
+                    }
+                    self.clearing.note(now, cluster, at, &one);
+                    self.running.insert(one.name.clone(), Running::new(one.clone(), now));
+                    round.begin.push(one);
+                }
+                Err(Obstacle::Lasting(cause)) => round.events.push(Event::GivenUp(one, cause)),
+                Err(Obstacle::Passing(cause)) if has_waited => {
+                    self.barred_until.insert(one.name.clone(), now + BACKOFF);
+                    round.events.push(Event::GivenUp(one, cause));
+                }
+                Ok(_) | Err(Obstacle::Passing(_)) => self.queue.push(one),
+            }
+        }
+        self.blocked_since = (self.running.is_empty() && !self.queue.is_empty()).then(|| self.blocked_since.unwrap_or(now));
+    }
+}

@@ -1,0 +1,73 @@
+//! Keeps account of the replicas that have left a volume, and whose files are still on it.
+//!
+//! A broker deletes them a minute later. A plan that took the volume for as full as it looks would
+//! move more replicas off it, again and again, until the broker is empty.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::band::TINY;
+use crate::cluster::Cluster;
+use crate::planner::Move;
+use crate::reasons::{Measure, Reason};
+use crate::volume::{self, RELIEVED, Volume};
+
+/// The longest that files are expected to stay after the last move from their broker.
+const STAY: Duration = Duration::from_secs(120);
+
+/// A broker and the first directory of one of its volumes.
+pub(crate) type Place = (i32, String);
+
+#[derive(Debug)]
+struct Account {
+    /// The bytes on the volume that belonged to no replica before the first move.
+    other: u64,
+    /// The bytes that have left, or are leaving.
+    moved: u64,
+    until: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Clearing(BTreeMap<Place, Account>);
+
+fn other(volume: &Volume) -> u64 {
+    volume.total.saturating_sub(volume.usable).saturating_sub(volume.held)
+}
+
+impl Clearing {
+    /// Notes a move that begins. Only volumes whose free space may decide the next plan matter.
+    pub(crate) fn note(&mut self, now: Duration, cluster: &Cluster, at: usize, one: &Move) {
+        for &id in one.from.iter().filter(|id| !one.to.contains(id) || one.copies.iter().any(|it| it.broker == **id)) {
+            let volumes = volume::volumes(cluster.directories(id));
+            for (volume, directories) in volumes.iter().filter(|(it, _)| volumes.len() > 1 || it.room_up_to(RELIEVED) < 0) {
+                let matters = volume.room_up_to(RELIEVED) < 0 || matches!(one.reason, Reason::Skew(Measure::Directories) | Reason::Resumed);
+                let stored = directories.iter().flat_map(|it| &it.replicas).find(|it| it.partition == at && !it.is_future);
+                if let Some(stored) = stored.filter(|_| matters) {
+                    let fresh = Account { other: other(volume), moved: 0, until: now + STAY };
+                    let account = self.0.entry((id, directories[0].path.clone())).or_insert(fresh);
+                    account.moved = account.moved.saturating_add(stored.size);
+                }
+            }
+        }
+    }
+
+    /// Returns the bytes that each volume has yet to free. `is_source` says whether a broker has a
+    /// replica of a partition that is still moving.
+    pub(crate) fn update(&mut self, now: Duration, cluster: &Cluster, is_source: impl Fn(i32) -> bool) -> BTreeMap<Place, u64> {
+        let mut left = BTreeMap::new();
+        self.0.retain(|place @ (id, path), account| {
+            if is_source(*id) {
+                account.until = now + STAY;
+            }
+            let volumes = volume::volumes(cluster.directories(*id));
+            let volume = volumes.iter().find(|(_, directories)| directories[0].path == *path).filter(|_| account.until > now);
+            // What producers write meanwhile belongs to replicas, so it does not disturb this.
+            let bytes = volume.map_or(0, |(volume, _)| other(volume).saturating_sub(account.other).min(account.moved));
+            if bytes > (account.moved / 50).max(TINY.unsigned_abs()) {
+                left.insert(place.clone(), bytes);
+            }
+            account.until > now
+        });
+        left
+    }
+}

@@ -1,0 +1,205 @@
+//! Evens out the bytes, the traffic or the number of replicas, by moving replicas between brokers.
+//!
+//! It aims at the edge of the band and not at the mean, and first makes the moves that help both
+//! brokers. So it copies little more than the least that would do.
+//!
+//! Invariant: traffic never makes bytes less even, and the number of replicas neither of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::band::{Band, TINY, best_exchange, most_of};
+use crate::layout::Layout;
+use crate::reasons::{Cause, Measure, Reason};
+use crate::volume::RELIEVED;
+
+/// How many replicas of a broker are considered for one exchange, and how many are looked at to
+/// find them.
+const CANDIDATES: usize = 24;
+const LOOKS: usize = 256;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// From above the band to below it.
+    Both,
+    /// From above the band, or to below it.
+    One,
+    /// The lightest replica that is left, even if it goes beyond the edge.
+    Beyond,
+}
+
+/// A replica that may move. It has its own copy of the size, because most are only passed over.
+#[derive(Clone, Copy)]
+struct Item {
+    at: usize,
+    weight: i64,
+    size: i64,
+}
+
+struct Evening {
+    measure: Measure,
+    band: Band,
+    bytes: Band,
+    traffic: Band,
+    /// The replicas of each broker, in the order in which they are offered.
+    shelves: Vec<Vec<Item>>,
+    /// Whether a broker has any replica that may go to a rack.
+    reaches: BTreeMap<(usize, Option<usize>), bool>,
+}
+
+/// Returns whether moving this partition is a way to even out the measure.
+fn counts(layout: &Layout<'_>, at: usize, measure: Measure) -> bool {
+    match measure {
+        Measure::Traffic => layout.parts[at].rate > 0,
+        Measure::Replicas => layout.parts[at].size <= layout.small,
+        _ => layout.parts[at].size > layout.small,
+    }
+}
+
+fn bars(layout: &Layout<'_>, at: usize) -> Option<Cause> {
+    layout.bars_moving(at).or(layout.parts[at].is_resting.then_some(Cause::Resting))
+}
+
+fn shelves(layout: &Layout<'_>, measure: Measure, is_wanted: impl Fn(usize) -> bool) -> Vec<Vec<Item>> {
+    let mut shelves = vec![Vec::new(); layout.nodes.len()];
+    for at in (0..layout.parts.len()).filter(|at| is_wanted(*at) && bars(layout, *at).is_none()) {
+        let item = Item { at, weight: layout.weight(at, measure), size: layout.parts[at].size };
+        layout.holders(at).for_each(|node| shelves[node].push(item));
+    }
+    shelves
+}
+
+pub(crate) fn even(layout: &mut Layout<'_>, measure: Measure) {
+    let band = layout.band(measure);
+    let loads = || layout.peers().map(|node| layout.load_of(node, measure));
+    if !band.is_uneven(loads().max().unwrap_or(0), loads().min().unwrap_or(0)) {
+        return;
+    }
+    let mut shelves = shelves(layout, measure, |at| counts(layout, at, measure));
+    for (node, shelf) in shelves.iter_mut().enumerate() {
+        // A replica that the plan copies anyway goes elsewhere for free. The others are shuffled, so
+        // that a new broker gets some of every topic. Each broker has its own order, or new brokers
+        // would share partitions only with each other, and could not trade leaders with the old ones.
+        let stride = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(node as u64 + 1);
+        shelf.sort_by_cached_key(|it| {
+            let is_old = layout.places_before(it.at).iter().any(|volume| layout.spaces[*volume].node == node);
+            (is_old, if measure == Measure::Traffic { -it.weight } else { 0 }, (it.at as u64).wrapping_mul(stride))
+        });
+    }
+    let (bytes, traffic) = (layout.band(Measure::Bytes), layout.band(Measure::Traffic));
+    let mut evening = Evening { measure, band, bytes, traffic, shelves, reaches: BTreeMap::new() };
+    for step in [Step::Both, Step::One, Step::Beyond] {
+        // A pair of brokers goes down the shelf only once, which keeps the cost linear.
+        let mut cursors = BTreeMap::new();
+        by_pairs(layout, measure, |layout, from, to| evening.give(layout, from, to, step, cursors.entry((from, to)).or_default()));
+    }
+    if measure == Measure::Traffic {
+        exchange(layout, bytes);
+    }
+}
+
+fn by_pairs(layout: &mut Layout<'_>, measure: Measure, mut act: impl FnMut(&mut Layout<'_>, usize, usize) -> Option<i64>) {
+    let (band, loads) = (layout.band(measure), layout.peers().map(|node| (layout.load_of(node, measure), node)).collect());
+    band.pair_off(loads, |from, to, _| act(layout, from, to));
+}
+
+impl Evening {
+    /// Returns the most weight that a step may move.
+    fn limit(&self, step: Step, high: i64, low: i64) -> i64 {
+        let (excess, lack) = (high - self.band.high, self.band.low - low);
+        match step {
+            Step::Both => excess.min(lack),
+            Step::One if high < self.band.low || low > self.band.high => (high - low) / 2,
+            Step::One => excess.max(lack).min(high - self.band.low).min(self.band.high - low).min((high - low) / 2),
+            Step::Beyond => most_of(high - low),
+        }
+    }
+
+    fn spares_earlier_steps(&self, layout: &Layout<'_>, item: &Item, from: usize, to: usize) -> bool {
+        let bears = |band: &Band, measure, weight| band.bears(layout.load_of(from, measure), layout.load_of(to, measure), weight);
+        match self.measure {
+            Measure::Traffic => bears(&self.bytes, Measure::Bytes, item.size),
+            Measure::Replicas => {
+                (item.size <= TINY || bears(&self.bytes, Measure::Bytes, item.size))
+                    && bears(&self.traffic, Measure::Traffic, layout.parts[item.at].rate)
+            }
+            _ => true,
+        }
+    }
+
+    /// Moves one replica, and returns its weight.
+    fn give(&mut self, layout: &mut Layout<'_>, from: usize, to: usize, step: Step, cursor: &mut usize) -> Option<i64> {
+        let mut limit = self.limit(step, layout.load_of(from, self.measure), layout.load_of(to, self.measure));
+        let room = layout.nodes[to].volumes.iter().map(|volume| layout.spaces[*volume].room(RELIEVED)).max()?;
+        let (shelf, rack) = (&self.shelves[from], layout.nodes[to].rack);
+        if limit <= 0 || room < 0 || *cursor == shelf.len() {
+            return None;
+        }
+        if !*self.reaches.entry((from, rack)).or_insert_with(|| shelf.iter().any(|it| layout.keeps_racks(it.at, from, rack))) {
+            return None;
+        }
+        let mut found = None;
+        let start = std::mem::replace(cursor, shelf.len());
+        for (position, item) in shelf.iter().enumerate().skip(start) {
+            if item.weight > limit || item.size > room || !self.spares_earlier_steps(layout, item, from, to) {
+                continue;
+            }
+            let Some(volume) = layout.way(item.at, from, to) else { continue };
+            found = Some((*item, volume));
+            if step != Step::Beyond {
+                *cursor = position + 1;
+                break;
+            }
+            (limit, *cursor) = (item.weight - 1, 0);
+        }
+        let (item, volume) = found?;
+        layout.relocate(item.at, from, volume, Reason::Skew(self.measure));
+        Some(item.weight)
+    }
+}
+
+/// Exchanges busy replicas for quiet ones of about their size, where one move alone would make the
+/// bytes uneven.
+fn exchange(layout: &mut Layout<'_>, bytes: Band) {
+    let mut shelves = shelves(layout, Measure::Traffic, |at| layout.parts[at].rate > 0 || layout.parts[at].size > layout.small);
+    shelves.iter_mut().for_each(|shelf| shelf.sort_by_key(|it| it.weight));
+    let mut hopeless = BTreeSet::new();
+    by_pairs(layout, Measure::Traffic, |layout, from, to| {
+        if hopeless.contains(&(from, to)) {
+            return None;
+        }
+        let gap = layout.load_of(from, Measure::Traffic) - layout.load_of(to, Measure::Traffic);
+        let offer = |it: &Item, from, to| Some((it.weight, (*it, layout.way(it.at, from, to)?)));
+        let busy: Vec<_> = shelves[from].iter().rev().take(LOOKS).filter_map(|it| offer(it, from, to)).take(CANDIDATES).collect();
+        let quiet: Vec<_> = shelves[to].iter().take(LOOKS).filter_map(|it| offer(it, to, from)).take(CANDIDATES).collect();
+        let (fuller, emptier) = (layout.load_of(from, Measure::Bytes), layout.load_of(to, Measure::Bytes));
+        let found = best_exchange(&busy, &quiet, gap, |(one, _), (other, _)| bytes.bears(fuller, emptier, one.size - other.size));
+        let Some((gain, one, other)) = found else {
+            hopeless.insert((from, to));
+            return None;
+        };
+        for ((item, volume), node) in [(one, from), (other, to)] {
+            layout.relocate(item.at, node, volume, Reason::Skew(Measure::Traffic));
+            shelves[node].retain(|it| it.at != item.at);
+        }
+        Some(gain)
+    });
+}
+
+/// Returns what keeps most weight from going from the fullest broker to the emptiest, and the
+/// partitions to which that applies.
+pub(crate) fn obstacle(layout: &Layout<'_>, measure: Measure) -> Option<(Cause, Vec<usize>)> {
+    let load = |node: &usize| layout.load_of(*node, measure);
+    let (from, to) = (layout.peers().max_by_key(load)?, layout.peers().min_by_key(load)?);
+    let limit = most_of(load(&from) - load(&to));
+    let mut causes: BTreeMap<Cause, (i64, Vec<usize>)> = BTreeMap::new();
+    for at in (0..layout.parts.len()).filter(|at| layout.holds(*at, from) && !layout.holds(*at, to)) {
+        let cause = (!layout.keeps_racks(at, from, layout.nodes[to].rack)).then_some(Cause::Racks).or(bars(layout, at));
+        let cause = cause.or_else(|| layout.volume_for(at, to, RELIEVED).is_none().then_some(Cause::NoRoom));
+        if let Some(cause) = cause.filter(|_| counts(layout, at, measure) && layout.weight(at, measure) <= limit) {
+            let (weight, partitions) = causes.entry(cause).or_default();
+            *weight += layout.weight(at, measure);
+            partitions.push(at);
+        }
+    }
+    causes.into_iter().max_by_key(|(_, (weight, _))| *weight).map(|(cause, (_, partitions))| (cause, partitions))
+}

@@ -1,0 +1,399 @@
+//! The cluster as it will be after the moves under way and those planned so far, and the rules that
+//! every move obeys.
+//!
+//! Brokers, volumes and partitions go by their positions. A replica is the position of its volume.
+//! Each broker has one more volume, at its own position, for replicas whose directory is not known.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use crate::band::{Band, Gate, ONE, TINY};
+use crate::cluster::{Cluster, Directory, Name};
+use crate::reasons::{Cause, Measure, Reason};
+use crate::volume::{self, RELIEVED};
+
+/// No size or rate counts as larger than this, so that sums cannot overflow whatever a broker says.
+const LARGEST: u64 = 1 << 43;
+
+/// What a plan may do.
+#[derive(Clone, Debug, Default)]
+pub struct Scope {
+    /// Whether it may only reorder replicas and elect leaders.
+    pub(crate) is_leaders_only: bool,
+    /// The losses that have lasted long enough to be healed.
+    pub(crate) due: BTreeSet<Reason>,
+    pub(crate) gates: BTreeMap<Measure, Gate>,
+    /// The partitions that the balancer is moving.
+    pub(crate) own: BTreeSet<Name>,
+    /// Those that have moved lately, and are not copied for the sake of an even load.
+    pub(crate) resting: BTreeSet<Name>,
+    /// Those whose last move has failed a moment ago.
+    pub(crate) barred: BTreeSet<Name>,
+    /// The brokers whose relief has begun, and goes on below the mark at which it would begin.
+    pub(crate) relieving: BTreeSet<i32>,
+    /// The bytes of replicas that have left, and that are not deleted yet, by broker and directory.
+    pub(crate) undeleted: BTreeMap<(i32, String), u64>,
+}
+
+impl Scope {
+    /// Returns the scope in which a plan shows what is clearly uneven.
+    pub fn of_skew() -> Scope {
+        let far = [Measure::LeaderTraffic, Measure::Bytes, Measure::Traffic, Measure::Replicas, Measure::Directories];
+        let gates = far.map(|measure| (measure, Gate::Far)).into_iter().chain([(Measure::Leaders, Gate::Open)]);
+        Scope { gates: gates.collect(), ..Scope::default() }
+    }
+
+    pub(crate) fn gate(&self, measure: Measure) -> Gate {
+        self.gates.get(&measure).copied().unwrap_or_default()
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    pub(crate) id: i32,
+    pub(crate) rack: Option<usize>,
+    /// Why it has no share in the load. The brokers without an obstacle are called peers.
+    pub(crate) obstacle: Option<Cause>,
+    pub(crate) volumes: Vec<usize>,
+    /// Its bytes, traffic and replicas.
+    loads: [i64; 3],
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Space<'a> {
+    pub(crate) node: usize,
+    pub(crate) directories: Vec<&'a Directory>,
+    /// Zero if it is not known.
+    pub(crate) capacity: i64,
+    pub(crate) free: i64,
+    /// The part of `free` that moves under way have yet to clear.
+    pub(crate) leaving: i64,
+    pub(crate) is_open: bool,
+}
+
+impl Space<'_> {
+    /// Returns the bytes that would make it this full.
+    pub(crate) fn room(&self, percent: i64) -> i64 {
+        if self.capacity == 0 { i64::MAX } else { volume::room(self.capacity, self.free, percent) }
+    }
+
+    /// Returns how full it is, in thousandths.
+    pub(crate) fn fullness(&self) -> i64 {
+        1000 - (i128::from(self.free) * 1000 / i128::from(self.capacity.max(1))).clamp(-1000, 1000) as i64
+    }
+}
+
+/// A partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Part {
+    /// Where its replicas begin and end in `slots`.
+    start: usize,
+    end: usize,
+    pub(crate) size: i64,
+    pub(crate) rate: i64,
+    /// Why nothing about it may change.
+    fixed: Option<Cause>,
+    pub(crate) out_of_sync: usize,
+    pub(crate) is_resting: bool,
+    pub(crate) copied_for: Option<Reason>,
+    pub(crate) reordered_for: Option<Measure>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Layout<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) spaces: Vec<Space<'a>>,
+    pub(crate) parts: Vec<Part>,
+    slots: Vec<usize>,
+    /// `slots` before the plan.
+    origin: Rc<[usize]>,
+    /// A partition of at most this size costs little to move, and evens out the number of replicas.
+    pub(crate) small: i64,
+    pub(crate) has_too_many_down: bool,
+    pub(crate) do_others_move: bool,
+    /// Why only lost replicas and full volumes are mended.
+    pub(crate) pause: Option<Cause>,
+    /// The number of changes so far.
+    pub(crate) changes: usize,
+}
+
+fn nodes_and_spaces(cluster: &Cluster) -> (Vec<Node>, Vec<Space<'_>>) {
+    let racks: BTreeSet<&str> = cluster.brokers.values().filter_map(|it| it.rack.as_deref()).collect();
+    let unknown = |node| Space { node, directories: Vec::new(), capacity: 0, free: 0, leaving: 0, is_open: true };
+    let (mut nodes, mut spaces) = (Vec::new(), (0..cluster.brokers.len()).map(unknown).collect::<Vec<_>>());
+    for (node, (&id, broker)) in cluster.brokers.iter().enumerate() {
+        let directories = cluster.directories(id);
+        let first = spaces.len();
+        for (volume, directories) in volume::volumes(directories) {
+            let is_open = directories.iter().any(|it| !it.is_cordoned);
+            spaces.push(Space { node, directories, capacity: volume.capacity(), free: volume.free(), leaving: 0, is_open });
+        }
+        let obstacle = if !broker.is_running {
+            Some(Cause::Down(id))
+        } else if broker.directories.is_none() {
+            Some(Cause::Silent(id))
+        } else if !directories.is_empty() && directories.iter().all(|it| it.is_cordoned || it.is_offline) {
+            Some(Cause::Cordoned(id))
+        } else if directories.iter().any(|it| it.is_offline) {
+            Some(Cause::Failed(id))
+        } else {
+            // It may stand in any rack, so no plan could promise a spread.
+            (broker.rack.is_none() && !racks.is_empty()).then_some(Cause::NoRack(id))
+        };
+        let volumes = if spaces.len() == first { vec![node] } else { (first..spaces.len()).collect() };
+        let rack = racks.iter().position(|rack| Some(*rack) == broker.rack.as_deref());
+        nodes.push(Node { id, rack, obstacle, volumes, loads: [0; 3] });
+    }
+    (nodes, spaces)
+}
+
+impl<'a> Layout<'a> {
+    pub(crate) fn new(cluster: &'a Cluster, scope: &Scope) -> Layout<'a> {
+        let (nodes, spaces) = nodes_and_spaces(cluster);
+        let losses = cluster.losses();
+        let mut layout = Layout {
+            cluster,
+            nodes,
+            spaces,
+            parts: Vec::with_capacity(cluster.partitions.len()),
+            slots: Vec::new(),
+            origin: Rc::from([]),
+            small: 0,
+            has_too_many_down: cluster.has_too_many_down(&losses),
+            do_others_move: false,
+            pause: None,
+            changes: 0,
+        };
+        for loss in &losses {
+            if let Reason::DiskFailed(id) = *loss {
+                let node = layout.node(id);
+                layout.nodes[node].obstacle.get_or_insert(Cause::Failed(id));
+            }
+        }
+        layout.add_partitions();
+        layout.add_directories(scope);
+        layout.origin = layout.slots.as_slice().into();
+        layout.small = (layout.parts.iter().map(|it| it.size).sum::<i64>() / (10 * layout.parts.len().max(1) as i64)).max(TINY);
+
+        let mut moving = layout.parts.iter().zip(&cluster.partitions).filter(|(part, _)| part.fixed == Some(Cause::Moving));
+        let do_others_move = moving.any(|(_, it)| !scope.own.contains(&it.name));
+        layout.do_others_move = do_others_move;
+        // A broker that has not been down for long is probably being restarted, and the next will follow.
+        let restarting = losses.iter().filter(|loss| !scope.due.contains(loss)).find_map(|loss| match loss {
+            Reason::BrokerDown(id) => Some(Cause::Down(*id)),
+            _ => None,
+        });
+        let silent = layout.nodes.iter().filter_map(|node| node.obstacle).find(|it| matches!(it, Cause::Silent(_)));
+        layout.pause = layout
+            .has_too_many_down
+            .then_some(Cause::TooManyDown)
+            .or(restarting)
+            .or(do_others_move.then_some(Cause::OthersMove))
+            .or(silent);
+        for (names, cause) in [(&scope.own, Cause::Moving), (&scope.barred, Cause::Refused)] {
+            for at in names.iter().filter_map(|name| cluster.find(name)) {
+                layout.parts[at].fixed.get_or_insert(cause);
+            }
+        }
+        scope.resting.iter().filter_map(|name| cluster.find(name)).for_each(|at| layout.parts[at].is_resting = true);
+        layout
+    }
+
+    fn add_partitions(&mut self) {
+        for (at, it) in self.cluster.partitions.iter().enumerate() {
+            let (start, mut out_of_sync) = (self.slots.len(), 0);
+            for id in it.target.as_ref().unwrap_or(&it.replicas) {
+                let node = self.node(*id);
+                let is_lost = self.nodes[node].obstacle == Some(Cause::Down(*id)) || it.offline.contains(id);
+                out_of_sync += usize::from(is_lost || !it.isr.contains(id));
+                self.slots.push(node);
+            }
+            let has_leader = it.leader.is_some_and(|id| self.cluster.loss(it, id).is_none());
+            let fixed = if it.target.is_some() { Some(Cause::Moving) } else { (!has_leader).then_some(Cause::NoLeader) };
+            let (size, rate) = (it.size.min(LARGEST) as i64, it.rate.min(LARGEST) as i64);
+            self.parts.push(Part { start, end: self.slots.len(), size, rate, fixed, out_of_sync, ..Part::default() });
+            (start..self.slots.len()).for_each(|slot| self.load(at, self.slots[slot], 1));
+        }
+    }
+
+    /// Finds the volume of each replica, and books what the moves under way will take and free.
+    fn add_directories(&mut self, scope: &Scope) {
+        let mut futures = Vec::new();
+        for volume in self.nodes.len()..self.spaces.len() {
+            let Space { node, directories, .. } = self.spaces[volume].clone();
+            let id = self.nodes[node].id;
+            let undeleted = scope.undeleted.get(&(id, directories[0].path.clone())).copied().unwrap_or(0);
+            self.will_clear(volume, undeleted.min(LARGEST) as i64);
+            for stored in directories.iter().flat_map(|it| &it.replicas) {
+                let (part, size) = (self.parts[stored.partition], stored.size.min(LARGEST) as i64);
+                let is_old = || self.cluster.partitions[stored.partition].replicas.contains(&id);
+                match self.slot(stored.partition, node) {
+                    Some(slot) if stored.is_future => futures.push((slot, volume, part.size, size)),
+                    Some(slot) => {
+                        self.slots[slot] = volume;
+                        if part.fixed == Some(Cause::Moving) && !is_old() {
+                            self.spaces[volume].free -= part.size - size;
+                        }
+                    }
+                    None => self.will_clear(volume, size),
+                }
+            }
+        }
+        for (slot, volume, size, copied) in futures {
+            self.will_clear(self.slots[slot], size);
+            self.spaces[volume].free -= size - copied;
+            self.slots[slot] = volume;
+        }
+        for (at, it) in self.cluster.partitions.iter().enumerate().filter(|(_, it)| it.target.is_some()) {
+            for slot in self.parts[at].start..self.parts[at].end {
+                // The broker has not created this replica yet.
+                let Some(node) = self.nodes.get(self.slots[slot]).filter(|node| !it.replicas.contains(&node.id)) else { continue };
+                if let Some(volume) = node.volumes.iter().copied().min_by_key(|volume| self.spaces[*volume].fullness()) {
+                    self.spaces[volume].free -= self.parts[at].size;
+                    self.slots[slot] = volume;
+                }
+            }
+        }
+        self.cluster.futures().for_each(|(at, ..)| self.parts[at].fixed = Some(Cause::Moving));
+    }
+
+    fn will_clear(&mut self, volume: usize, size: i64) {
+        self.spaces[volume].free += size;
+        self.spaces[volume].leaving += size;
+    }
+
+    /// Returns the position of a broker that the cluster has.
+    pub(crate) fn node(&self, id: i32) -> usize {
+        self.nodes.partition_point(|node| node.id < id)
+    }
+
+    pub(crate) fn peers(&self) -> impl Iterator<Item = usize> {
+        (0..self.nodes.len()).filter(|node| self.nodes[*node].obstacle.is_none())
+    }
+
+    /// Returns the volumes of a partition's replicas.
+    pub(crate) fn places(&self, at: usize) -> &[usize] {
+        &self.slots[self.parts[at].start..self.parts[at].end]
+    }
+
+    pub(crate) fn places_before(&self, at: usize) -> &[usize] {
+        &self.origin[self.parts[at].start..self.parts[at].end]
+    }
+
+    /// Returns the brokers of a partition's replicas.
+    pub(crate) fn holders(&self, at: usize) -> impl Iterator<Item = usize> {
+        self.places(at).iter().map(|volume| self.spaces[*volume].node)
+    }
+
+    pub(crate) fn holds(&self, at: usize, node: usize) -> bool {
+        self.holders(at).any(|holder| holder == node)
+    }
+
+    fn slot(&self, at: usize, node: usize) -> Option<usize> {
+        Some(self.parts[at].start + self.holders(at).position(|holder| holder == node)?)
+    }
+
+    pub(crate) fn preferred(&self, at: usize) -> usize {
+        self.spaces[self.slots[self.parts[at].start]].node
+    }
+
+    /// Returns the weight of a replica or, for the measures of leaders, of a leader.
+    pub(crate) fn weight(&self, at: usize, measure: Measure) -> i64 {
+        match measure {
+            Measure::Bytes | Measure::Directories => self.parts[at].size,
+            Measure::Traffic | Measure::LeaderTraffic => self.parts[at].rate,
+            Measure::Replicas | Measure::Leaders => ONE,
+        }
+    }
+
+    /// Returns a broker's bytes, traffic or replicas.
+    pub(crate) fn load_of(&self, node: usize, measure: Measure) -> i64 {
+        let [bytes, traffic, replicas] = self.nodes[node].loads;
+        match measure {
+            Measure::Traffic => traffic,
+            Measure::Replicas => replicas,
+            _ => bytes,
+        }
+    }
+
+    pub(crate) fn band(&self, measure: Measure) -> Band {
+        Band::of(measure, self.peers().map(|node| self.load_of(node, measure)))
+    }
+
+    fn load(&mut self, at: usize, node: usize, sign: i64) {
+        let (Part { size, rate, .. }, loads) = (self.parts[at], &mut self.nodes[node].loads);
+        *loads = [loads[0] + sign * size, loads[1] + sign * rate, loads[2] + sign * ONE];
+    }
+
+    /// Returns why a partition's lost replica may not be replaced.
+    pub(crate) fn bars_healing(&self, at: usize) -> Option<Cause> {
+        self.parts[at].fixed.or(self.cluster.partitions[at].unthrottled)
+    }
+
+    /// Returns why a partition may not get another leader.
+    pub(crate) fn bars_reordering(&self, at: usize) -> Option<Cause> {
+        self.parts[at].fixed.or((self.parts[at].out_of_sync > 0).then_some(Cause::OutOfSync))
+    }
+
+    /// Returns why a replica may not go to another directory of its broker.
+    pub(crate) fn bars_shifting(&self, at: usize) -> Option<Cause> {
+        self.bars_reordering(at).or(self.bars_healing(at))
+    }
+
+    /// Returns why a replica may not go to another broker. A new replica counts towards
+    /// `min.insync.replicas` before it is in sync, so a partition with fewer would refuse `acks=all`.
+    pub(crate) fn bars_moving(&self, at: usize) -> Option<Cause> {
+        self.bars_shifting(at).or((self.places(at).len() < self.cluster.partitions[at].min_isr).then_some(Cause::MinIsr))
+    }
+
+    /// Returns how many replicas of a partition are in a rack, without the one on `except`.
+    pub(crate) fn crowd(&self, at: usize, except: usize, rack: Option<usize>) -> usize {
+        if rack.is_none() { 0 } else { self.holders(at).filter(|node| *node != except && self.nodes[*node].rack == rack).count() }
+    }
+
+    /// Returns whether a replica can go to this rack without worsening the spread.
+    pub(crate) fn keeps_racks(&self, at: usize, from: usize, rack: Option<usize>) -> bool {
+        let own = self.nodes[from].rack;
+        rack == own || self.crowd(at, from, rack) <= self.crowd(at, from, own)
+    }
+
+    /// Returns the volume of a broker that takes a replica and is at most this full with it. That is
+    /// the one where the replica is today, or else the emptiest.
+    pub(crate) fn volume_for(&self, at: usize, node: usize, percent: i64) -> Option<usize> {
+        let takes = |volume: &usize| self.spaces[*volume].is_open && self.spaces[*volume].room(percent) >= self.parts[at].size;
+        match self.nodes[node].volumes.as_slice() {
+            [only] => Some(*only).filter(takes),
+            all => all.iter().copied().filter(takes).min_by_key(|it| (!self.places_before(at).contains(it), self.spaces[*it].fullness())),
+        }
+    }
+
+    /// Returns the volume to which a replica can go for the sake of an even load.
+    pub(crate) fn way(&self, at: usize, from: usize, to: usize) -> Option<usize> {
+        #[cfg(test)]
+        crate::tests::count_look();
+        let is_possible = self.holds(at, from) && !self.holds(at, to) && self.keeps_racks(at, from, self.nodes[to].rack);
+        if is_possible { self.volume_for(at, to, RELIEVED) } else { None }
+    }
+
+    /// Moves a partition's replica from a broker to a volume. It keeps its position in the list.
+    pub(crate) fn relocate(&mut self, at: usize, from: usize, volume: usize, reason: Reason) {
+        let Some(slot) = self.slot(at, from) else { return };
+        let size = self.parts[at].size;
+        self.spaces[self.slots[slot]].free += size;
+        self.spaces[volume].free -= size;
+        self.load(at, from, -1);
+        self.load(at, self.spaces[volume].node, 1);
+        self.slots[slot] = volume;
+        self.parts[at].copied_for = Some(self.parts[at].copied_for.map_or(reason, |earlier| earlier.min(reason)));
+        self.changes += 1;
+    }
+
+    /// Makes a replica the preferred leader.
+    pub(crate) fn prefer(&mut self, at: usize, node: usize, measure: Measure) {
+        let Some(slot) = self.slot(at, node) else { return };
+        self.slots.swap(self.parts[at].start, slot);
+        self.parts[at].reordered_for = Some(measure);
+        self.changes += 1;
+    }
+}

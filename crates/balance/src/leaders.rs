@@ -1,0 +1,216 @@
+//! Evens out the leaders by reordering replicas, which copies nothing.
+//!
+//! The leaders of each topic come first, because its partitions usually have a like load. Then comes
+//! each broker's total, and then its traffic. A later goal takes only steps that cost an earlier one
+//! nothing, so the steps come to an end.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use crate::band::{Band, ONE, best_exchange, most_of};
+use crate::layout::Layout;
+use crate::reasons::{Cause, Measure};
+
+/// How many partitions of each broker are considered for one exchange.
+const CANDIDATES: usize = 32;
+
+/// The most chains in one call. Each costs a look at all partitions, and only small clusters need any.
+const CHAINS: usize = 32;
+
+/// Returns whether the plan chooses the partition's leader.
+pub(crate) fn is_free(layout: &Layout<'_>, at: usize) -> bool {
+    layout.bars_reordering(at).is_none() && layout.nodes[layout.preferred(at)].obstacle.is_none()
+}
+
+fn present(layout: &Layout<'_>, at: usize) -> Option<usize> {
+    let id = layout.cluster.partitions[at].leader?;
+    Some(layout.node(id)).filter(|node| layout.nodes.get(*node).is_some_and(|node| node.id == id))
+}
+
+/// Returns the broker that leads a partition after the plan. `elects` says whether the plan has all
+/// preferred leaders elected, and not only those of its moves.
+fn leader(layout: &Layout<'_>, at: usize, elects: bool) -> Option<usize> {
+    let (partition, preferred) = (&layout.cluster.partitions[at], layout.preferred(at));
+    let moves = layout.bars_reordering(at) == Some(Cause::Moving) || layout.places(at) != layout.places_before(at);
+    let may_lead = || layout.cluster.loss(partition, layout.nodes[preferred].id).is_none();
+    if (elects && is_free(layout, at)) || (moves && may_lead()) { Some(preferred) } else { present(layout, at) }
+}
+
+fn sum(layout: &Layout<'_>, measure: Measure, leader: impl Fn(usize) -> Option<usize>) -> Vec<i64> {
+    let mut loads = vec![0; layout.nodes.len()];
+    (0..layout.parts.len()).filter_map(|at| Some((at, leader(at)?))).for_each(|(at, node)| loads[node] += layout.weight(at, measure));
+    loads
+}
+
+/// Returns the load of each broker as a leader today.
+pub(crate) fn present_loads(layout: &Layout<'_>, measure: Measure) -> Vec<i64> {
+    sum(layout, measure, |at| present(layout, at))
+}
+
+/// Returns the load of each broker as a leader after the plan.
+pub(crate) fn loads(layout: &Layout<'_>, measure: Measure, elects: bool) -> Vec<i64> {
+    sum(layout, measure, |at| leader(layout, at, elects))
+}
+
+/// Returns the other replicas that may lead a partition.
+fn heirs(layout: &Layout<'_>, at: usize) -> impl Iterator<Item = usize> {
+    layout.holders(at).skip(1).filter(|node| layout.nodes[*node].obstacle.is_none())
+}
+
+/// The leaders of all partitions, and their counts.
+struct Tally {
+    topics: Vec<Range<usize>>,
+    leaders: Vec<Option<usize>>,
+    is_free: Vec<bool>,
+    totals: Vec<i64>,
+    /// The counts of the topic that is being visited.
+    of_topic: Vec<i64>,
+}
+
+impl Tally {
+    fn new(layout: &Layout<'_>) -> Tally {
+        let mut end = 0;
+        let topics = layout.cluster.partitions.chunk_by(|a, b| a.name.topic == b.name.topic).map(|topic| {
+            end += topic.len();
+            end - topic.len()..end
+        });
+        let leaders: Vec<Option<usize>> = (0..layout.parts.len()).map(|at| leader(layout, at, true)).collect();
+        let mut totals = vec![0; layout.nodes.len()];
+        leaders.iter().flatten().for_each(|node| totals[*node] += 1);
+        let is_free = (0..layout.parts.len()).map(|at| is_free(layout, at)).collect();
+        Tally { topics: topics.collect(), leaders, is_free, totals, of_topic: vec![0; layout.nodes.len()] }
+    }
+
+    /// Visits each partition whose leader may change, while `of_topic` has the counts of its topic.
+    fn sweep(&mut self, mut visit: impl FnMut(&mut Tally, usize, usize)) {
+        for topic in 0..self.topics.len() {
+            let range = self.topics[topic].clone();
+            self.leaders[range.clone()].iter().flatten().for_each(|node| self.of_topic[*node] += 1);
+            for at in range.clone() {
+                #[cfg(test)]
+                crate::tests::count_look();
+                if let Some(from) = self.leaders[at].filter(|_| self.is_free[at]) {
+                    visit(self, at, from);
+                }
+            }
+            self.leaders[range].iter().flatten().for_each(|node| self.of_topic[*node] = 0);
+        }
+    }
+
+    fn hand_over(&mut self, layout: &mut Layout<'_>, at: usize, to: usize, measure: Measure) {
+        self.totals[layout.preferred(at)] -= 1;
+        self.totals[to] += 1;
+        self.leaders[at] = Some(to);
+        layout.prefer(at, to, measure);
+    }
+
+    /// Hands over each leader whose topic or whose broker becomes more even by that.
+    fn settle(&mut self, layout: &mut Layout<'_>) {
+        loop {
+            let before = layout.changes;
+            self.sweep(|tally, at, from| {
+                let Some(to) = heirs(layout, at).min_by_key(|node| (tally.of_topic[*node], tally.totals[*node])) else { return };
+                if (tally.of_topic[from] - tally.of_topic[to], tally.totals[from] - tally.totals[to]) >= (1, 2) {
+                    tally.of_topic[from] -= 1;
+                    tally.of_topic[to] += 1;
+                    tally.hand_over(layout, at, to, Measure::Leaders);
+                }
+            });
+            if layout.changes == before {
+                return;
+            }
+        }
+    }
+
+    /// Passes one leadership along a chain of brokers, where the first and the last share no
+    /// partition that would do. Returns whether it has found a chain.
+    fn chain(&mut self, layout: &mut Layout<'_>) -> bool {
+        let band = Band::of(Measure::Leaders, layout.peers().map(|node| self.totals[node] * ONE));
+        let is_uneven = |high: i64, low: i64| high - low >= 2 && band.is_uneven(high * ONE, low * ONE);
+        let mut peers: Vec<usize> = layout.peers().collect();
+        peers.sort_by_key(|node| -self.totals[*node]);
+        if peers.first().zip(peers.last()).is_none_or(|(first, last)| !is_uneven(self.totals[*first], self.totals[*last])) {
+            return false;
+        }
+        let mut links = vec![BTreeMap::new(); layout.nodes.len()];
+        self.sweep(|tally, at, from| {
+            links[from].extend(heirs(layout, at).filter(|to| tally.of_topic[from] > tally.of_topic[*to]).map(|to| (to, at)));
+        });
+        // What a fuller broker has reached without success is of no use to an emptier one.
+        let mut is_seen = vec![false; layout.nodes.len()];
+        let mut came_by = vec![None; layout.nodes.len()];
+        for first in peers {
+            let mut queue = VecDeque::from_iter((!std::mem::replace(&mut is_seen[first], true)).then_some(first));
+            while let Some(mut node) = queue.pop_front() {
+                if is_uneven(self.totals[first], self.totals[node]) {
+                    while let Some((from, at)) = came_by[node] {
+                        self.hand_over(layout, at, node, Measure::Leaders);
+                        node = from;
+                    }
+                    return true;
+                }
+                for (&to, &at) in links[node].iter().filter(|(to, _)| !std::mem::replace(&mut is_seen[**to], true)) {
+                    came_by[to] = Some((node, at));
+                    queue.push_back(to);
+                }
+            }
+        }
+        false
+    }
+}
+
+pub(crate) fn even_counts(layout: &mut Layout<'_>) {
+    let mut tally = Tally::new(layout);
+    tally.settle(layout);
+    for _ in 0..CHAINS {
+        if !tally.chain(layout) {
+            break;
+        }
+        tally.settle(layout);
+    }
+}
+
+/// Exchanges the leaders of busy and quiet partitions, which leaves the counts as even as they are.
+pub(crate) fn even_traffic(layout: &mut Layout<'_>) {
+    let loads = loads(layout, Measure::LeaderTraffic, true);
+    let band = Band::of(Measure::LeaderTraffic, layout.peers().map(|node| loads[node]));
+    let mut tally = Tally::new(layout);
+    let mut of_topics: BTreeMap<(usize, usize), i64> = BTreeMap::new();
+    // The partitions that one broker could hand to another, each with its rate and its topic.
+    let mut offers = BTreeMap::<(usize, usize), Vec<(i64, usize, usize)>>::new();
+    for (topic, at) in tally.topics.iter().enumerate().flat_map(|(topic, range)| range.clone().map(move |at| (topic, at))) {
+        let Some(from) = tally.leaders[at] else { continue };
+        *of_topics.entry((topic, from)).or_default() += 1;
+        for to in heirs(layout, at).filter(|_| tally.is_free[at]) {
+            offers.entry((from, to)).or_default().push((layout.parts[at].rate, at, topic));
+        }
+    }
+    offers.values_mut().for_each(|offers| offers.sort_unstable());
+    band.pair_off(layout.peers().map(|node| (loads[node], node)).collect(), |from, to, gap| {
+        let count = |topic, node| of_topics.get(&(topic, node)).copied().unwrap_or(0);
+        let offer = |&(rate, at, topic): &(i64, usize, usize), from, to| {
+            (tally.leaders[at] == Some(from)).then(|| (rate, Some((at, topic, count(topic, from) > count(topic, to)))))
+        };
+        let mut quiet: Vec<_> =
+            offers.get(&(to, from)).into_iter().flatten().filter_map(|it| offer(it, to, from)).take(CANDIDATES).collect();
+        let limit = most_of(gap) + quiet.last().map_or(0, |(rate, _)| *rate);
+        let busy = offers.get(&(from, to))?.iter().rev().filter(|(rate, ..)| *rate <= limit);
+        let busy: Vec<_> = busy.filter_map(|it| offer(it, from, to)).take(CANDIDATES).collect();
+        // A broker with one leader more can give it away for nothing.
+        quiet.extend((tally.totals[from] > tally.totals[to]).then_some((0, None)));
+        let found = best_exchange(&busy, &quiet, gap, |one, other| match (one, other) {
+            (Some((_, topic, is_spare)), Some((_, other, is_other_spare))) => topic == other || (is_spare && is_other_spare),
+            (one, _) => one.is_some_and(|(.., is_spare)| is_spare),
+        });
+        let Some((gain, one, other)) = found else {
+            offers.remove(&(from, to));
+            return None;
+        };
+        for ((at, topic, _), from, to) in one.map(|it| (it, from, to)).into_iter().chain(other.map(|it| (it, to, from))) {
+            *of_topics.entry((topic, from)).or_default() -= 1;
+            *of_topics.entry((topic, to)).or_default() += 1;
+            tally.hand_over(layout, at, to, Measure::LeaderTraffic);
+        }
+        Some(gain)
+    });
+}

@@ -1,0 +1,34 @@
+//! Decides where a cluster's replicas and leaders belong. It has no API: any release may change it.
+//!
+//! [`spread`] places the partitions that a person names, as for a drain. [`plan`] finds what is
+//! wrong with a whole [`Cluster`], and the moves that mend it. A [`Balancer`] carries such plans out
+//! in rounds: it takes the time and the cluster, and returns the requests to send.
+//!
+//! Invariant: nothing here reads a clock, a file or a socket, so a tool and a node can share it.
+
+mod balancer;
+mod band;
+mod clearing;
+mod cluster;
+mod directories;
+mod even;
+mod layout;
+mod leaders;
+mod moving;
+mod planner;
+mod reasons;
+mod repair;
+mod rest;
+pub mod spread;
+#[cfg(test)]
+mod tests;
+mod traffic;
+mod volume;
+
+pub use balancer::{Balancer, Event, Round, Timers};
+pub use cluster::{Broker, Cluster, Directory, Name, Partition, Stored};
+pub use layout::Scope;
+pub use planner::{Destination, Move, Plan, Share, plan};
+pub use reasons::{Cause, Hindrance, Measure, Reason, Trouble};
+pub use traffic::Meter;
+pub use volume::Volume;

@@ -1,0 +1,185 @@
+//! Judges one move against the cluster as it is now: whether it may begin, and how it stands once it
+//! has.
+
+use std::collections::BTreeMap;
+
+use crate::cluster::{Cluster, Directory, Partition, Stored};
+use crate::layout::Layout;
+use crate::planner::{Destination, Move};
+use crate::reasons::{Cause, Reason};
+use crate::volume::{self, BRIM, FULL};
+
+/// The most partitions that move at a time. It keeps the lists of throttled replicas below the limit
+/// for a config's value.
+const AT_ONCE: usize = 500;
+
+/// A broker takes part in 5 copies at a time, or in 100 of at most `QUICK` bytes.
+const SEATS: usize = 100;
+const SEATS_OF_A_COPY: usize = 20;
+const QUICK: u64 = 1 << 20;
+
+/// A copy is cancelled when its volume is fuller than this, in percent.
+const OVERFLOWING: i64 = 97;
+
+/// The moves that are running, by the brokers that send and receive them.
+#[derive(Default)]
+pub(crate) struct Seats {
+    moves: usize,
+    taken: BTreeMap<i32, usize>,
+}
+
+impl Seats {
+    fn brokers(one: &Move, leader: Option<i32>) -> impl Iterator<Item = i32> {
+        let sender = leader.filter(|_| one.copies.iter().any(|it| !one.from.contains(&it.broker)));
+        one.copies.iter().map(|it| it.broker).chain(sender)
+    }
+
+    pub(crate) fn are_free(&self, one: &Move, leader: Option<i32>) -> bool {
+        self.moves < AT_ONCE && Seats::brokers(one, leader).all(|id| self.taken.get(&id).is_none_or(|taken| *taken < SEATS))
+    }
+
+    pub(crate) fn take(&mut self, one: &Move, leader: Option<i32>) {
+        self.moves += 1;
+        for id in Seats::brokers(one, leader) {
+            *self.taken.entry(id).or_default() += if one.size <= QUICK { 1 } else { SEATS_OF_A_COPY };
+        }
+    }
+}
+
+pub(crate) enum Obstacle {
+    Passing(Cause),
+    Lasting(Cause),
+}
+
+/// Returns the volumes that a planned move will fill, or why it may not begin now.
+pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Vec<usize>, Obstacle> {
+    let (cluster, partition) = (layout.cluster, &layout.cluster.partitions[at]);
+    if partition.replicas != one.from || partition.target.is_some() {
+        return Err(Obstacle::Lasting(Cause::Changed));
+    }
+    if let Some(id) = returned(cluster, partition, one) {
+        return Err(Obstacle::Lasting(Cause::Returned(id)));
+    }
+    match layout.pause.filter(|_| layout.has_too_many_down || one.reason >= Reason::Racks) {
+        Some(cause @ Cause::Silent(_)) => return Err(Obstacle::Passing(cause)),
+        Some(cause) => return Err(Obstacle::Lasting(cause)),
+        None => {}
+    }
+    let mut volumes = Vec::new();
+    for Destination { broker, directory } in &one.copies {
+        let node =
+            layout.nodes.get(layout.node(*broker)).filter(|node| node.id == *broker).ok_or(Obstacle::Lasting(Cause::Down(*broker)))?;
+        if let Some(cause @ (Cause::Down(_) | Cause::Cordoned(_))) = node.obstacle {
+            return Err(Obstacle::Lasting(cause));
+        }
+        // The plan has counted on room that other moves make, and that may not be there yet.
+        let takes = |volume: &usize| {
+            let space = &layout.spaces[*volume];
+            let is_meant = directory.as_ref().is_none_or(|path| space.directories.iter().any(|it| it.path == *path && !it.is_cordoned));
+            let room = space.room(if one.reason.is_healing() { BRIM } else { FULL });
+            is_meant && space.is_open && (space.capacity == 0 || room - space.leaving >= layout.parts[at].size)
+        };
+        volumes.push(node.volumes.iter().copied().find(takes).ok_or(Obstacle::Passing(Cause::NoRoom))?);
+    }
+    let bar = if one.reason.is_healing() {
+        layout.bars_healing(at)
+    } else if one.copies.is_empty() {
+        layout.bars_reordering(at)
+    } else if one.copies.iter().all(|it| one.from.contains(&it.broker)) {
+        layout.bars_shifting(at)
+    } else {
+        layout.bars_moving(at)
+    };
+    bar.map_or(Ok(volumes), |cause| Err(Obstacle::Passing(cause)))
+}
+
+fn returned(cluster: &Cluster, partition: &Partition, one: &Move) -> Option<i32> {
+    one.lost.iter().copied().find(|id| cluster.loss(partition, *id).is_none())
+}
+
+/// Returns what a broker has of a copy so far.
+fn arrived<'a>(cluster: &'a Cluster, at: usize, one: &Move, copy: &Destination) -> Option<(&'a Directory, &'a Stored)> {
+    let is_meant = |it: &&Directory| !one.from.contains(&copy.broker) || copy.directory.as_ref() == Some(&it.path);
+    let mut directories = cluster.directories(copy.broker).iter().filter(is_meant);
+    directories.find_map(|it| Some((it, it.replicas.iter().find(|stored| stored.partition == at)?)))
+}
+
+/// Returns the bytes that each copy of a move has so far.
+pub(crate) fn copied(cluster: &Cluster, at: usize, one: &Move) -> Vec<u64> {
+    one.copies.iter().map(|copy| arrived(cluster, at, one, copy).map_or(0, |(_, stored)| stored.size)).collect()
+}
+
+/// Returns why a reassignment under way should be cancelled.
+pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<Cause> {
+    let partition = &cluster.partitions[at];
+    // To cancel would delete the last replica that is in sync.
+    if !partition.isr.iter().any(|id| partition.replicas.contains(id) && cluster.loss(partition, *id).is_none()) {
+        return None;
+    }
+    let failure = |copy: &Destination| match cluster.loss(partition, copy.broker) {
+        Some(Reason::BrokerDown(id)) => Some(Cause::Down(id)),
+        Some(_) => Some(Cause::Failed(copy.broker)),
+        None => {
+            let (directory, _) = arrived(cluster, at, one, copy)?;
+            let volumes = volume::volumes(cluster.directories(copy.broker));
+            let (volume, _) = volumes.iter().find(|(_, members)| members.iter().any(|it| it.path == directory.path))?;
+            (volume.room_up_to(OVERFLOWING) < 0).then_some(Cause::Full(copy.broker))
+        }
+    };
+    let failed = one.copies.iter().filter(|it| !one.from.contains(&it.broker)).find_map(failure);
+    failed.or_else(|| returned(cluster, partition, one).map(Cause::Returned))
+}
+
+/// How a move stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Copying,
+    /// The replicas are in place, and the preferred one does not lead yet.
+    Electing,
+    Done,
+    /// It is neither under way nor done. The metadata may only be a moment old.
+    Astray(Cause),
+}
+
+pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> Stage {
+    let partition = &cluster.partitions[at];
+    match &partition.target {
+        Some(target) if *target == one.to => return Stage::Copying,
+        None if partition.replicas == one.to => {}
+        _ => return Stage::Astray(Cause::Changed),
+    }
+    for copy in one.copies.iter().filter(|it| one.from.contains(&it.broker)) {
+        match arrived(cluster, at, one, copy) {
+            Some((_, stored)) if stored.is_future => return Stage::Copying,
+            Some(_) => {}
+            None if !cluster.is_running(copy.broker) => return Stage::Astray(Cause::Down(copy.broker)),
+            None if cluster.directories(copy.broker).is_empty() => return Stage::Copying,
+            None => return Stage::Astray(Cause::Changed),
+        }
+    }
+    // Only a replica in the ISR is ever elected.
+    let preferred = one.to.first().copied().filter(|id| partition.isr.contains(id) && cluster.loss(partition, *id).is_none());
+    if preferred.is_some() && partition.leader != preferred { Stage::Electing } else { Stage::Done }
+}
+
+/// Returns the moves under way that carry the balancer's marks.
+pub(crate) fn marked(cluster: &Cluster) -> BTreeMap<usize, Move> {
+    let under_way = |partition: &Partition| {
+        let to = partition.target.clone().unwrap_or_else(|| partition.replicas.clone());
+        let added = to.iter().filter(|id| !partition.replicas.contains(id));
+        let copies = added.map(|id| Destination { broker: *id, directory: None }).collect();
+        let lost: Vec<i32> =
+            partition.replicas.iter().copied().filter(|id| !to.contains(id) && cluster.loss(partition, *id).is_some()).collect();
+        let reason = lost.first().and_then(|id| cluster.loss(partition, *id)).unwrap_or(Reason::Resumed);
+        Move { name: partition.name.clone(), from: partition.replicas.clone(), to, copies, reason, size: partition.size, lost }
+    };
+    let reassigned = cluster.partitions.iter().enumerate().filter(|(_, it)| it.is_marked && it.target.is_some());
+    let mut moves: BTreeMap<usize, Move> = reassigned.map(|(at, it)| (at, under_way(it))).collect();
+    for (at, broker, directory) in cluster.futures().filter(|(at, ..)| cluster.partitions[*at].is_marked) {
+        let one = moves.entry(at).or_insert_with(|| under_way(&cluster.partitions[at]));
+        if one.from.contains(&broker) && one.to.contains(&broker) {
+            one.copies.push(Destination { broker, directory: Some(directory.path.clone()) });
+        }
+    }
+    moves
+}

@@ -1,0 +1,234 @@
+//! Makes a plan for a whole cluster: it takes the steps in their order, and lists what has changed.
+//!
+//! Invariants:
+//! - The steps are repeated until none changes anything, so a second plan has nothing to do.
+//! - A partition keeps its number of replicas, and moves at most once.
+//! - What cannot be mended is named, and does not hold up the rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::band::{Band, Gate, ONE};
+use crate::cluster::{Cluster, Name};
+use crate::layout::{Layout, Scope};
+use crate::reasons::{Cause, Hindrance, Measure, Reason, Trouble};
+use crate::{directories, even, leaders, repair};
+
+/// The most times that the steps are repeated. Few clusters need more than three.
+const PASSES: usize = 16;
+
+/// A change of one partition. If `to` equals `from` and nothing is copied, it is only an election.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Move {
+    pub name: Name,
+    pub from: Vec<i32>,
+    pub to: Vec<i32>,
+    pub copies: Vec<Destination>,
+    pub reason: Reason,
+    pub size: u64,
+    /// The brokers whose lost replicas it replaces.
+    pub(crate) lost: Vec<i32>,
+}
+
+/// Where a copy goes. A broker that has a replica already moves it to this directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Destination {
+    pub broker: i32,
+    /// `None` lets the broker choose.
+    pub directory: Option<String>,
+}
+
+impl Move {
+    pub fn bytes(&self) -> u64 {
+        self.size.saturating_mul(self.copies.len() as u64)
+    }
+}
+
+/// A broker's load before and after a plan.
+#[derive(Clone, Debug)]
+pub struct Share {
+    pub broker: i32,
+    is_peer: bool,
+    loads: BTreeMap<Measure, [i64; 2]>,
+}
+
+impl Share {
+    /// Returns the load before and after, in bytes, bytes a second or as a count.
+    pub fn load(&self, measure: Measure) -> [u64; 2] {
+        self.loads.get(&measure).copied().unwrap_or_default().map(|load| (load / unit(measure)).unsigned_abs())
+    }
+}
+
+fn unit(measure: Measure) -> i64 {
+    if matches!(measure, Measure::Leaders | Measure::Replicas) { ONE } else { 1 }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    /// The most urgent come first.
+    pub moves: Vec<Move>,
+    pub hindrances: Vec<Hindrance>,
+    /// The moves under way count as done, also before.
+    pub shares: Vec<Share>,
+    /// The measures that it evens out.
+    pub(crate) evened: BTreeSet<Measure>,
+}
+
+impl Plan {
+    /// Returns the mean of a measure, and the brokers that are far from it and that the plan helps.
+    pub fn skewed(&self, measure: Measure) -> (f64, Vec<&Share>) {
+        let peers = || self.shares.iter().filter(|it| it.is_peer).filter_map(|it| Some((it, *it.loads.get(&measure)?)));
+        let mean = Band::of(measure, peers().map(|(_, [before, _])| before)).mean;
+        let helped = peers().filter(|(_, [before, after])| Gate::Far.is_worth(measure, mean, *before, *after));
+        (mean as f64 / unit(measure) as f64, helped.map(|(share, _)| share).collect())
+    }
+}
+
+fn loads(layout: &Layout<'_>, measure: Measure, elects: bool) -> Vec<i64> {
+    match measure {
+        Measure::Leaders | Measure::LeaderTraffic => leaders::loads(layout, measure, elects),
+        _ => (0..layout.nodes.len()).map(|node| layout.load_of(node, measure)).collect(),
+    }
+}
+
+/// Returns the loads of the brokers and their mean, if a broker is skewed.
+fn skew(layout: &Layout<'_>, measure: Measure, gate: Gate) -> Option<(Vec<i64>, i64)> {
+    let loads = loads(layout, measure, true);
+    let mean = Band::of(measure, layout.peers().map(|node| loads[node])).mean;
+    layout.peers().any(|node| gate.is_skewed(measure, mean, loads[node])).then_some((loads, mean))
+}
+
+/// Evens out a measure if its gate is open, or if a trial shows that it is worth it.
+fn even_out(layout: &mut Layout<'_>, measure: Measure, gate: &mut Gate) {
+    let step = |layout: &mut Layout<'_>| match measure {
+        Measure::LeaderTraffic => leaders::even_traffic(layout),
+        _ => even::even(layout, measure),
+    };
+    match *gate {
+        Gate::Shut => {}
+        Gate::Open => step(layout),
+        Gate::Far | Gate::Near => {
+            let Some((before, mean)) = skew(layout, measure, *gate) else { return };
+            let mut trial = layout.clone();
+            step(&mut trial);
+            let after = loads(&trial, measure, true);
+            if layout.peers().any(|node| gate.is_worth(measure, mean, before[node], after[node])) {
+                (*layout, *gate) = (trial, Gate::Open);
+            }
+        }
+    }
+}
+
+fn repeat(layout: &mut Layout<'_>, mut pass: impl FnMut(&mut Layout<'_>)) {
+    for _ in 0..PASSES {
+        let before = layout.changes;
+        pass(layout);
+        if layout.changes == before {
+            break;
+        }
+    }
+}
+
+const OF_REPLICAS: [Measure; 3] = [Measure::Bytes, Measure::Traffic, Measure::Replicas];
+const OF_LEADERS: [Measure; 2] = [Measure::Leaders, Measure::LeaderTraffic];
+
+pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
+    let mut layout = Layout::new(cluster, scope);
+    let of_leaders = OF_LEADERS.map(|measure| (measure, leaders::present_loads(&layout, measure)));
+    let before: Vec<_> = OF_REPLICAS.iter().map(|measure| (*measure, loads(&layout, *measure, false))).chain(of_leaders).collect();
+    let is_paused = layout.pause.is_some();
+
+    let mut left = repair::Left::new();
+    if !scope.is_leaders_only {
+        let mut gates = OF_REPLICAS.map(|measure| scope.gate(measure));
+        repeat(&mut layout, |layout| {
+            left = repair::heal(layout, scope);
+            left.append(&mut repair::relieve(layout, scope));
+            if is_paused {
+                return;
+            }
+            left.append(&mut repair::spread_over_racks(layout));
+            OF_REPLICAS.into_iter().zip(&mut gates).for_each(|(measure, gate)| even_out(layout, measure, gate));
+            if scope.gate(Measure::Directories) != Gate::Shut {
+                directories::even(layout, scope.gate(Measure::Directories));
+            }
+        });
+        for measure in OF_REPLICAS.into_iter().filter(|it| !is_paused && scope.gate(*it) != Gate::Shut) {
+            match skew(&layout, measure, Gate::Far).map(|_| even::obstacle(&layout, measure)) {
+                Some(Some((cause, partitions))) => left.extend(partitions.into_iter().map(|at| (Reason::Skew(measure), cause, Some(at)))),
+                // A broker with large partitions rightly has fewer.
+                Some(None) if measure != Measure::Replicas => left.push((Reason::Skew(measure), Cause::NoFit, None)),
+                _ => {}
+            }
+        }
+    }
+    // Leaders are planned last, on the replicas as they will be, although they change first.
+    let elects = !is_paused && scope.gate(Measure::Leaders) != Gate::Shut;
+    if elects {
+        let mut gate = scope.gate(Measure::LeaderTraffic);
+        repeat(&mut layout, |layout| {
+            leaders::even_counts(layout);
+            even_out(layout, Measure::LeaderTraffic, &mut gate);
+        });
+    }
+
+    let mut moves: Vec<(usize, Move)> = (0..layout.parts.len()).filter_map(|at| Some((at, change(&layout, at, elects)?))).collect();
+    moves.sort_by_key(|(at, it)| if it.reason.is_healing() { (None, cluster.partitions[*at].isr.len()) } else { (Some(it.reason), 0) });
+    let mut evened = BTreeSet::new();
+    for part in moves.iter().map(|(at, _)| &layout.parts[*at]) {
+        evened.extend(part.reordered_for);
+        evened.extend(if let Some(Reason::Skew(measure)) = part.copied_for { Some(measure) } else { None });
+    }
+    evened.extend(moves.iter().any(|(_, it)| it.reason == Reason::Election).then_some(Measure::Leaders));
+    let mut shares: Vec<Share> =
+        layout.nodes.iter().map(|it| Share { broker: it.id, is_peer: it.obstacle.is_none(), loads: BTreeMap::new() }).collect();
+    for (measure, before) in before {
+        for ((share, before), after) in shares.iter_mut().zip(before).zip(loads(&layout, measure, elects)) {
+            share.loads.insert(measure, [before, after]);
+        }
+    }
+    Plan { moves: moves.into_iter().map(|(_, it)| it).collect(), hindrances: hindrances(&layout, left), shares, evened }
+}
+
+/// Returns how a partition differs from what it is today.
+fn change(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
+    let (partition, part) = (&layout.cluster.partitions[at], &layout.parts[at]);
+    let (places, before) = (layout.places(at), layout.places_before(at));
+    let needs_election = || elects && leaders::is_free(layout, at) && partition.leader != partition.replicas.first().copied();
+    if places == before && !needs_election() {
+        return None;
+    }
+    let mut copies = Vec::new();
+    for space in places.iter().filter(|volume| !before.contains(volume)).map(|volume| &layout.spaces[*volume]) {
+        let node = &layout.nodes[space.node];
+        let open: Vec<&str> = space.directories.iter().filter(|it| !it.is_cordoned).map(|it| it.path.as_str()).collect();
+        // Left to itself, a broker chooses by the number of partitions, and may take a full volume.
+        let directory = open.get(at % open.len().max(1)).filter(|_| node.volumes.len() > 1).map(|path| (*path).to_owned());
+        if directory.is_some() || !partition.replicas.contains(&node.id) {
+            copies.push(Destination { broker: node.id, directory });
+        }
+    }
+    let to: Vec<i32> = layout.holders(at).map(|node| layout.nodes[node].id).collect();
+    let reason = match part.copied_for.filter(|_| !copies.is_empty()) {
+        Some(reason) => reason,
+        None if to != partition.replicas => Reason::Skew(part.reordered_for.unwrap_or(Measure::Leaders)),
+        None if needs_election() => Reason::Election,
+        None => return None,
+    };
+    let lost = partition.replicas.iter().copied().filter(|id| !to.contains(id) && layout.cluster.loss(partition, *id).is_some()).collect();
+    Some(Move { name: partition.name.clone(), from: partition.replicas.clone(), to, copies, reason, size: partition.size, lost })
+}
+
+fn hindrances(layout: &Layout<'_>, left: repair::Left) -> Vec<Hindrance> {
+    let mut all: BTreeMap<(Trouble, Cause), Option<(usize, usize)>> = BTreeMap::new();
+    for (reason, cause, at) in left {
+        let partitions = all.entry((Trouble::Unmended(reason), cause)).or_default();
+        if let Some(at) = at {
+            *partitions = Some(partitions.map_or((1, at), |(count, first)| (count + 1, first.min(at))));
+        }
+    }
+    all.extend(layout.pause.map(|cause| ((Trouble::Paused, cause), None)));
+    let left_out = layout.nodes.iter().filter_map(|node| node.obstacle).filter(|it| !matches!(it, Cause::Down(_) | Cause::Silent(_)));
+    all.extend(left_out.map(|cause| ((Trouble::LeftOut, cause), None)));
+    let named = |(count, first): (usize, usize)| (count, layout.cluster.partitions[first].name.to_string());
+    all.into_iter().map(|((trouble, cause), partitions)| Hindrance { trouble, cause, partitions: partitions.map(named) }).collect()
+}

@@ -1,0 +1,238 @@
+//! Why a partition moves, and why something cannot be mended, with the words for both.
+
+use std::fmt;
+
+/// What can be uneven.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Measure {
+    Leaders,
+    /// The writes to the partitions that a broker leads.
+    LeaderTraffic,
+    Bytes,
+    /// The writes to all replicas of a broker.
+    Traffic,
+    Replicas,
+    /// The volumes of one broker.
+    Directories,
+}
+
+impl fmt::Display for Measure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Measure::Leaders => "leaders",
+            Measure::LeaderTraffic => "the traffic of leaders",
+            Measure::Bytes => "bytes",
+            Measure::Traffic => "traffic",
+            Measure::Replicas => "replicas",
+            Measure::Directories => "directories",
+        })
+    }
+}
+
+/// Why a partition moves. The most urgent comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reason {
+    BrokerDown(i32),
+    DiskFailed(i32),
+    VolumeFull(i32),
+    Racks,
+    Election,
+    Skew(Measure),
+    /// An earlier run has begun the move, and the cluster does not say why.
+    Resumed,
+}
+
+impl Reason {
+    pub(crate) fn is_healing(self) -> bool {
+        matches!(self, Reason::BrokerDown(_) | Reason::DiskFailed(_))
+    }
+
+    /// Returns a name for programs.
+    pub fn kind(self) -> &'static str {
+        match self {
+            Reason::BrokerDown(_) => "brokerDown",
+            Reason::DiskFailed(_) => "diskFailed",
+            Reason::VolumeFull(_) => "volumeFull",
+            Reason::Racks => "racks",
+            Reason::Election => "election",
+            Reason::Skew(Measure::Leaders) => "leaders",
+            Reason::Skew(Measure::LeaderTraffic) => "leaderTraffic",
+            Reason::Skew(Measure::Bytes) => "bytes",
+            Reason::Skew(Measure::Traffic) => "traffic",
+            Reason::Skew(Measure::Replicas) => "replicas",
+            Reason::Skew(Measure::Directories) => "directories",
+            Reason::Resumed => "resumed",
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Reason::BrokerDown(id) => write!(f, "broker {id} is down"),
+            Reason::DiskFailed(id) => write!(f, "offline on broker {id}"),
+            Reason::VolumeFull(id) => write!(f, "full volume on broker {id}"),
+            Reason::Racks => f.write_str("spread over racks"),
+            Reason::Election => f.write_str("elect preferred leader"),
+            Reason::Skew(measure) => write!(f, "even out {measure}"),
+            Reason::Resumed => f.write_str("begun by an earlier run"),
+        }
+    }
+}
+
+/// Why a move is not planned, not begun or not finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    TooManyDown,
+    Down(i32),
+    Silent(i32),
+    Failed(i32),
+    Cordoned(i32),
+    Full(i32),
+    NoRack(i32),
+    Returned(i32),
+    OthersMove,
+    Waiting,
+    Moving,
+    NoLeader,
+    OutOfSync,
+    MinIsr,
+    ThrottlesAll,
+    Unreadable,
+    Refused,
+    Resting,
+    NoBroker,
+    NoRoom,
+    OtherFiles,
+    Racks,
+    NoFit,
+    Changed,
+    Stopped,
+    Deleted,
+    NotElected,
+}
+
+impl Cause {
+    /// Returns a name for programs, a clause that follows "because", and the next step. The broker's
+    /// id takes the place of `#`.
+    fn words(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Cause::TooManyDown => (
+                "tooManyDown",
+                "over a third of the brokers are down",
+                "check the network and start them; 'ottla cluster decommission' removes those that are gone for good",
+            ),
+            Cause::Down(_) => ("brokerDown", "broker # is down", "start it, or run 'ottla cluster decommission --id #'"),
+            Cause::Silent(_) => ("brokerSilent", "broker # does not describe its disks", "'ottla health' says more"),
+            Cause::Failed(_) => ("diskFailed", "broker # has a disk or replicas offline", "repair the disk, and restart the broker"),
+            Cause::Cordoned(_) => ("cordoned", "broker # is cordoned", "'ottla cluster add-broker --id #' opens it"),
+            Cause::Full(_) => ("volumeFull", "the volume of broker # has filled up", "add space, or lower retention"),
+            Cause::NoRack(_) => {
+                ("noRack", "broker # has no rack, but other brokers have one", "set its broker.rack, or add --disable-rack-aware")
+            }
+            Cause::Returned(_) => ("returned", "the replica on broker # is back", ""),
+            Cause::OthersMove => {
+                ("othersMove", "somebody else is moving partitions", "wait for those moves; 'kafka-reassign-partitions --list' shows them")
+            }
+            Cause::Waiting => ("waiting", "that has not lasted long enough yet", ""),
+            Cause::Moving => ("moving", "a move is under way there", "wait until it has ended"),
+            Cause::NoLeader => ("noLeader", "there is no leader to copy from", "start a broker that has the records"),
+            Cause::OutOfSync => ("outOfSync", "a replica is not in sync", "wait until it has caught up"),
+            Cause::MinIsr => ("minIsr", "a move would refuse acks=all", "lower the topic's min.insync.replicas to its replication factor"),
+            Cause::ThrottlesAll => {
+                ("throttlesAll", "the topic throttles all its replicas with *", "delete its configs *.replication.throttled.replicas")
+            }
+            Cause::Unreadable => ("unreadable", "the topic's configs cannot be read", "use a login that has DescribeConfigs on it"),
+            Cause::Refused => ("refused", "the last try has failed", ""),
+            Cause::Resting => ("resting", "a partition moves at most once in 6 hours", ""),
+            Cause::NoBroker => ("noBroker", "no other broker can take a replica", "add a broker, or uncordon one"),
+            Cause::NoRoom => ("noRoom", "no other volume has enough room", "add space or a broker, or lower retention"),
+            Cause::OtherFiles => ("otherFiles", "files other than replicas fill it", "delete them, or add space"),
+            Cause::Racks => ("racks", "a move would worsen the spread over the racks", "give all racks the same number of brokers"),
+            Cause::NoFit => ("noFit", "no move of a partition would help enough", "give the largest or busiest topic more partitions"),
+            Cause::Changed => ("changed", "somebody else has cancelled or changed the assignment", ""),
+            Cause::Stopped => ("stopped", "somebody else has cancelled or changed another move of the plan", ""),
+            Cause::Deleted => ("deleted", "the topic was deleted", ""),
+            Cause::NotElected => ("notElected", "the preferred leader could not be elected", "kafka-leader-election tries it again"),
+        }
+    }
+
+    fn with_broker(self, text: &str) -> String {
+        use Cause::{Cordoned, Down, Failed, Full, NoRack, Returned, Silent};
+        match self {
+            Down(id) | Silent(id) | Failed(id) | Cordoned(id) | Full(id) | NoRack(id) | Returned(id) => text.replace('#', &id.to_string()),
+            _ => text.to_owned(),
+        }
+    }
+
+    /// Returns a name for programs.
+    pub fn kind(self) -> &'static str {
+        self.words().0
+    }
+
+    pub fn advice(self) -> Option<String> {
+        Some(self.with_broker(self.words().2)).filter(|advice| !advice.is_empty())
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.with_broker(self.words().1))
+    }
+}
+
+/// What a plan leaves as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trouble {
+    /// What a move for this reason would mend.
+    Unmended(Reason),
+    /// Racks, leaders and load were not looked at.
+    Paused,
+    /// A broker gets no share of the load.
+    LeftOut,
+}
+
+impl Trouble {
+    /// Returns a name for programs.
+    pub fn kind(self) -> &'static str {
+        match self {
+            Trouble::Unmended(reason) => reason.kind(),
+            Trouble::Paused => "paused",
+            Trouble::LeftOut => "leftOut",
+        }
+    }
+
+    /// Returns whether it is more than an uneven load.
+    pub fn is_serious(self) -> bool {
+        !matches!(self, Trouble::Unmended(Reason::Skew(_)) | Trouble::LeftOut)
+    }
+}
+
+/// One kind of trouble with one cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hindrance {
+    pub trouble: Trouble,
+    pub cause: Cause,
+    /// The number of partitions to which the cause applies, and the first of them.
+    pub partitions: Option<(usize, String)>,
+}
+
+impl fmt::Display for Hindrance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.trouble {
+            Trouble::Unmended(Reason::BrokerDown(id)) => write!(f, "broker {id} is down, and its replicas are not replaced"),
+            Trouble::Unmended(Reason::DiskFailed(id)) => write!(f, "broker {id} has replicas offline, and they are not replaced"),
+            Trouble::Unmended(Reason::VolumeFull(id)) => write!(f, "a volume of broker {id} stays over 80 % full"),
+            Trouble::Unmended(Reason::Racks) => f.write_str("partitions stay unevenly spread over the racks"),
+            Trouble::Unmended(Reason::Skew(measure)) => write!(f, "the brokers stay uneven in {measure}"),
+            Trouble::Unmended(Reason::Election | Reason::Resumed) | Trouble::Paused => f.write_str("nothing is evened out"),
+            Trouble::LeftOut => f.write_str("a broker is left out"),
+        }?;
+        write!(f, ", because {}", self.cause)?;
+        match &self.partitions {
+            None => Ok(()),
+            Some((1, name)) => write!(f, " ({name})"),
+            Some((count, name)) => write!(f, " ({name} and {} more)", count - 1),
+        }
+    }
+}

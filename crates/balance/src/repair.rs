@@ -1,0 +1,151 @@
+//! The steps that protect records: replace lost replicas, relieve full volumes, and restore the
+//! spread over the racks. Each returns what it has to leave as it is.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use crate::band::TINY;
+use crate::layout::{Layout, Scope};
+use crate::reasons::{Cause, Measure, Reason};
+use crate::volume::{BRIM, FULL, RELIEVED};
+
+/// What is not mended, why, and the partition if the cause is about one.
+pub(crate) type Left = Vec<(Reason, Cause, Option<usize>)>;
+
+/// Returns the load by which a broker is chosen for a partition.
+fn load(layout: &Layout<'_>, at: usize, node: usize) -> i64 {
+    layout.load_of(node, if layout.parts[at].size > layout.small { Measure::Bytes } else { Measure::Replicas })
+}
+
+/// Replaces the replicas on dead brokers and failed disks.
+pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Left {
+    let cluster = layout.cluster;
+    let mut lost = Vec::new();
+    for at in (0..layout.parts.len()).filter(|at| layout.parts[*at].out_of_sync > 0) {
+        lost.extend(layout.holders(at).filter_map(|node| Some((at, node, cluster.loss(&cluster.partitions[at], layout.nodes[node].id)?))));
+    }
+    // The partitions in most danger get the room first. Then come the large ones, so that the small
+    // ones can fill the gaps.
+    lost.sort_by_key(|(at, ..)| (cluster.partitions[*at].isr.len(), Reverse(layout.parts[*at].size)));
+    let mut left = Left::new();
+    for (at, from, reason) in lost {
+        let wait =
+            if layout.has_too_many_down { Some(Cause::TooManyDown) } else { (!scope.due.contains(&reason)).then_some(Cause::Waiting) };
+        match wait.or(layout.bars_healing(at)).map_or_else(|| replacement(layout, at, from), Err) {
+            Ok(volume) => {
+                layout.relocate(at, from, volume, reason);
+                layout.parts[at].out_of_sync -= 1;
+            }
+            Err(cause) => left.push((reason, cause, Some(at))),
+        }
+    }
+    left
+}
+
+/// Returns the best volume for a replica that is needed. Two replicas in one rack, a full volume or a
+/// broker in doubt are all better than one replica too few.
+fn replacement(layout: &Layout<'_>, at: usize, from: usize) -> Result<usize, Cause> {
+    let partition = &layout.cluster.partitions[at];
+    let may_take = |node: &usize| {
+        let is_closed = matches!(layout.nodes[*node].obstacle, Some(Cause::Down(_) | Cause::Cordoned(_)));
+        !is_closed && !layout.holds(at, *node) && !partition.offline.contains(&layout.nodes[*node].id)
+    };
+    let mut candidates = (0..layout.nodes.len()).filter(may_take).peekable();
+    candidates.peek().ok_or(Cause::NoBroker)?;
+    let rank = |node: usize| {
+        let roomy = layout.volume_for(at, node, FULL);
+        let volume = roomy.or_else(|| layout.volume_for(at, node, BRIM))?;
+        let crowd = layout.crowd(at, from, layout.nodes[node].rack);
+        Some((layout.nodes[node].obstacle.is_some(), roomy.is_none(), crowd, load(layout, at, node), volume))
+    };
+    candidates.filter_map(rank).min().map(|(.., volume)| volume).ok_or(Cause::NoRoom)
+}
+
+/// Returns the best volume on another broker, in a rack that has at most `most` other replicas.
+fn elsewhere(layout: &Layout<'_>, at: usize, from: usize, most: usize) -> Result<usize, Cause> {
+    layout.bars_moving(at).map_or(Ok(()), Err)?;
+    let offline = &layout.cluster.partitions[at].offline;
+    let (mut best, mut cause) = (None, Cause::NoBroker);
+    for node in layout.peers() {
+        let load = load(layout, at, node);
+        if best.is_some_and(|best| best < (0, load, 0)) || layout.holds(at, node) || offline.contains(&layout.nodes[node].id) {
+            continue;
+        }
+        let crowd = layout.crowd(at, from, layout.nodes[node].rack);
+        match layout.volume_for(at, node, RELIEVED) {
+            Some(_) if crowd > most => cause = Cause::Racks,
+            Some(volume) => best = Some(best.map_or((crowd, load, volume), |best| (crowd, load, volume).min(best))),
+            None if cause == Cause::NoBroker => cause = Cause::NoRoom,
+            None => {}
+        }
+    }
+    best.map(|(.., volume)| volume).ok_or(cause)
+}
+
+/// Moves replicas off the volumes that are too full: first to other volumes of the same broker.
+pub(crate) fn relieve(layout: &mut Layout<'_>, scope: &Scope) -> Left {
+    let mut left = Left::new();
+    for volume in 0..layout.spaces.len() {
+        let from = layout.spaces[volume].node;
+        if layout.spaces[volume].room(if scope.relieving.contains(&layout.nodes[from].id) { RELIEVED } else { FULL }) >= 0 {
+            continue;
+        }
+        let reason = Reason::VolumeFull(layout.nodes[from].id);
+        if layout.has_too_many_down {
+            left.push((reason, Cause::TooManyDown, None));
+            continue;
+        }
+        let mut held: Vec<usize> = (0..layout.parts.len()).filter(|at| layout.places(*at).contains(&volume)).collect();
+        held.retain(|at| layout.parts[*at].size > TINY);
+        held.sort_by_key(|at| layout.parts[*at].size);
+        let mut obstacle = None;
+        for is_local in [true, false] {
+            // The largest that are not too large go first, and then the smallest that is enough.
+            for (at, may_exceed) in held.iter().rev().map(|at| (*at, false)).chain(held.iter().map(|at| (*at, true))) {
+                let excess = -layout.spaces[volume].room(RELIEVED);
+                if excess <= 0 || (layout.parts[at].size > excess && !may_exceed) || !layout.places(at).contains(&volume) {
+                    continue;
+                }
+                let found = if is_local {
+                    layout.bars_shifting(at).map_or_else(|| layout.volume_for(at, from, RELIEVED).ok_or(Cause::NoRoom), Err)
+                } else {
+                    elsewhere(layout, at, from, layout.crowd(at, from, layout.nodes[from].rack))
+                };
+                match found {
+                    Ok(target) => layout.relocate(at, from, target, reason),
+                    Err(cause) => obstacle = Some((cause, at)),
+                }
+            }
+        }
+        if layout.spaces[volume].room(FULL) < 0 {
+            left.push(obstacle.map_or((reason, Cause::OtherFiles, None), |(cause, at)| (reason, cause, Some(at))));
+        }
+    }
+    left
+}
+
+/// Moves replicas until no rack has two more of a partition than a rack that could take one.
+pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> Left {
+    let racks: BTreeSet<usize> = layout.peers().filter_map(|node| layout.nodes[node].rack).collect();
+    let mut left = Left::new();
+    for at in 0..if racks.is_empty() { 0 } else { layout.parts.len() } {
+        loop {
+            let crowd = |node: usize| layout.crowd(at, node, layout.nodes[node].rack);
+            let mut crowded: Vec<usize> = layout.holders(at).filter(|node| crowd(*node) > 0).collect();
+            crowded.retain(|from| racks.iter().any(|rack| layout.crowd(at, *from, Some(*rack)) < crowd(*from)));
+            let Some(from) = crowded.into_iter().max_by_key(|node| (crowd(*node), load(layout, at, *node))) else { break };
+            let most = crowd(from) - 1;
+            match elsewhere(layout, at, from, most) {
+                Ok(volume) => layout.relocate(at, from, volume, Reason::Racks),
+                Err(_) => {
+                    let is_better = |node: usize| !layout.holds(at, node) && layout.crowd(at, from, layout.nodes[node].rack) <= most;
+                    if layout.peers().any(is_better) {
+                        left.push((Reason::Racks, layout.bars_moving(at).unwrap_or(Cause::NoRoom), Some(at)));
+                    }
+                    break;
+                }
+            }
+        }
+    }
+    left
+}

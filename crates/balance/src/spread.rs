@@ -1,0 +1,409 @@
+//! Finds new brokers for replicas, and copies as few bytes as it can. Pure: the caller brings the
+//! brokers and the sizes.
+//!
+//! A replica stays on its broker if that is allowed, and if the partition is spread evenly over the
+//! racks. Otherwise its replacement takes the same position in the list. Among the possible
+//! brokers, those in the rack with the fewest replicas of the partition are chosen first, and then
+//! the one with the lowest load.
+//!
+//! Load has two measures. Partitions with a tenth of the average size or less are spread by their
+//! number, because they may grow and cost almost nothing to move. All others are spread by bytes.
+//!
+//! Invariants:
+//! - No rack has two replicas of a partition more than a rack that could take another one.
+//! - Only an open broker gets replicas, and only as many bytes as it has room for.
+//! - The cost grows with the number of partitions times that of the brokers.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The brokers that have replicas of each partition. The first one is the preferred leader.
+pub type Assignment<K> = BTreeMap<K, Vec<i32>>;
+
+/// The error for a partition that only `usable` brokers can hold.
+#[derive(Debug)]
+pub struct TooFewBrokers<K> {
+    pub partition: K,
+    pub count: usize,
+    pub usable: usize,
+    /// Why another broker cannot.
+    pub obstacle: Option<String>,
+}
+
+/// What a broker may get.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum State {
+    /// It may get replicas and leaders.
+    #[default]
+    Open,
+    /// It may become the leader of its replicas, but gets no new ones.
+    Settled,
+    /// All its directories are cordoned or offline.
+    Cordoned,
+    Full,
+    Down,
+}
+
+impl State {
+    /// Returns the reason why a broker in this state gets nothing.
+    pub fn obstacle(self) -> Option<&'static str> {
+        match self {
+            State::Open | State::Settled => None,
+            State::Cordoned => Some("is cordoned"),
+            State::Full => Some("is too full"),
+            State::Down => Some("is down"),
+        }
+    }
+}
+
+/// A broker that may keep its replicas.
+#[derive(Clone, Debug, Default)]
+pub struct Broker {
+    pub rack: Option<String>,
+    pub state: State,
+    /// The bytes that it can take, or `None` if it does not say.
+    pub room: Option<u64>,
+}
+
+/// The brokers that may hold replicas. Replicas on all others must move.
+pub type Brokers = BTreeMap<i32, Broker>;
+
+/// The requirements for the new replicas.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Wish {
+    /// `None` keeps each partition's current number of replicas.
+    pub replication_factor: Option<usize>,
+    /// Whether all brokers should have the same load, even if that moves replicas that could stay.
+    pub is_even: bool,
+}
+
+/// The measure by which a partition is spread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Measure {
+    Number,
+    Bytes,
+}
+
+/// A partition in the plan.
+struct Partition {
+    size: u64,
+    measure: Measure,
+    replicas: Vec<i32>,
+}
+
+impl Partition {
+    fn weight(&self) -> u64 {
+        if self.measure == Measure::Bytes { self.size } else { 1 }
+    }
+}
+
+/// A broker, and what the plan has put on it so far.
+struct Load {
+    /// The same number for all brokers of a rack.
+    rack: Option<usize>,
+    state: State,
+    room: u64,
+    /// The weight of its replicas, by measure.
+    weights: [u64; 2],
+    /// The number of partitions of which it is the preferred leader.
+    firsts: usize,
+}
+
+impl Load {
+    fn takes(&self, size: u64) -> bool {
+        self.state == State::Open && self.room >= size
+    }
+}
+
+/// How much one step may move from a fuller broker to an emptier one. The first rule never takes a
+/// broker past the mean, so no byte has to be made up for. The others deal with large partitions.
+#[derive(Clone, Copy)]
+enum Step {
+    UpToMean,
+    HalfOfGap,
+    MostOfGap,
+}
+
+/// The most times that a kind of step goes over the brokers. Later rounds find little.
+const ROUNDS: usize = 8;
+
+/// Brokers whose bytes differ by less than this part of the mean count as even.
+const TOLERANCE: u64 = 20;
+
+struct Planner {
+    loads: BTreeMap<i32, Load>,
+}
+
+/// Returns the new replicas of `partitions`. `others` are the other partitions in the cluster,
+/// which count as load.
+pub fn spread<K: Clone + Ord>(
+    partitions: &Assignment<K>,
+    others: &Assignment<K>,
+    sizes: &BTreeMap<K, u64>,
+    brokers: &Brokers,
+    wish: Wish,
+) -> Result<Assignment<K>, TooFewBrokers<K>> {
+    let all = partitions.iter().chain(others);
+    let mut all: Vec<Partition> = all
+        .map(|(name, replicas)| Partition {
+            size: sizes.get(name).copied().unwrap_or(0),
+            measure: Measure::Number,
+            replicas: replicas.clone(),
+        })
+        .collect();
+    let small = all.iter().map(|it| it.size).sum::<u64>() / (10 * all.len().max(1) as u64);
+    let mut planner = Planner::new(brokers);
+    for partition in &mut all {
+        if partition.size > small {
+            partition.measure = Measure::Bytes;
+        }
+        planner.add(partition);
+    }
+    all.truncate(partitions.len());
+
+    // The large partitions come first, so that the small ones can fill the gaps.
+    let mut order: Vec<_> = partitions.keys().enumerate().collect();
+    order.sort_unstable_by_key(|(at, _)| (Reverse(all[*at].size), *at));
+    for (at, name) in order {
+        let partition = &mut all[at];
+        let count = wish.replication_factor.unwrap_or(partition.replicas.len());
+        planner.remove(partition);
+        let placed = planner.place(partition, count);
+        if placed.len() < count || count == 0 {
+            let (usable, obstacle) = planner.choices(partition);
+            return Err(TooFewBrokers { partition: name.clone(), count, usable, obstacle });
+        }
+        planner.settle(partition, placed);
+    }
+    if wish.is_even {
+        for measure in [Measure::Bytes, Measure::Number] {
+            for step in [Step::UpToMean, Step::HalfOfGap, Step::MostOfGap] {
+                for _ in 0..ROUNDS {
+                    if !planner.even_out(&mut all, measure, step) {
+                        break;
+                    }
+                }
+            }
+        }
+    }
+    // Unless the load is to be even, a preferred leader changes only if its replica has to go.
+    let has_lost_leader = |new: &Partition, old: &[i32]| new.replicas.first() != old.first();
+    let free = all.iter_mut().zip(partitions.values()).filter(|(new, old)| wish.is_even || has_lost_leader(new, old));
+    planner.even_out_leaders(free.map(|(new, _)| new).collect());
+    Ok(partitions.keys().cloned().zip(all.into_iter().map(|it| it.replicas)).collect())
+}
+
+impl Planner {
+    fn new(brokers: &Brokers) -> Planner {
+        let load = |broker: &Broker| Load {
+            rack: brokers.values().position(|other| other.rack.is_some() && other.rack == broker.rack),
+            state: broker.state,
+            room: broker.room.unwrap_or(u64::MAX),
+            weights: [0; 2],
+            firsts: 0,
+        };
+        Planner { loads: brokers.iter().map(|(id, broker)| (*id, load(broker))).collect() }
+    }
+
+    fn add(&mut self, partition: &Partition) {
+        for (at, id) in partition.replicas.iter().enumerate() {
+            if let Some(load) = self.loads.get_mut(id) {
+                load.weights[partition.measure as usize] += partition.weight();
+                load.firsts += usize::from(at == 0);
+            }
+        }
+    }
+
+    fn remove(&mut self, partition: &Partition) {
+        for (at, id) in partition.replicas.iter().enumerate() {
+            if let Some(load) = self.loads.get_mut(id) {
+                load.weights[partition.measure as usize] -= partition.weight();
+                load.firsts -= usize::from(at == 0);
+            }
+        }
+    }
+
+    /// Gives a partition whose load was removed these replicas. A replica that leaves makes no
+    /// room, because it is deleted only after the copies are complete.
+    fn settle(&mut self, partition: &mut Partition, replicas: Vec<i32>) {
+        for id in replicas.iter().filter(|id| !partition.replicas.contains(id)) {
+            if let Some(load) = self.loads.get_mut(id) {
+                load.room -= partition.size;
+            }
+        }
+        partition.replicas = replicas;
+        self.add(partition);
+    }
+
+    fn weight(&self, id: i32, measure: Measure) -> u64 {
+        self.loads.get(&id).map_or(0, |load| load.weights[measure as usize])
+    }
+
+    fn rack(&self, id: i32) -> Option<usize> {
+        self.loads.get(&id)?.rack
+    }
+
+    fn is_down(&self, id: i32) -> bool {
+        self.loads.get(&id).is_some_and(|load| load.state == State::Down)
+    }
+
+    /// Returns how many of the other replicas are in the same rack as the broker.
+    fn crowd(&self, places: &[Option<i32>], id: i32) -> usize {
+        let Some(rack) = self.rack(id) else { return 0 };
+        places.iter().flatten().filter(|other| **other != id && self.rack(**other) == Some(rack)).count()
+    }
+
+    /// Returns how many brokers can hold the partition, and why the first of the others cannot.
+    fn choices(&self, partition: &Partition) -> (usize, Option<String>) {
+        let unusable: Vec<_> =
+            self.loads.iter().filter(|(id, load)| !partition.replicas.contains(id) && !load.takes(partition.size)).collect();
+        let obstacle = unusable.first().map(|(id, load)| match load.state {
+            State::Settled => format!("only added brokers get replicas, and not broker {id}; first decommission a broker that is gone"),
+            state => format!("broker {id} {}", state.obstacle().unwrap_or("is too full")),
+        });
+        (self.loads.len() - unusable.len(), obstacle)
+    }
+
+    /// Returns the best broker for an empty place.
+    fn best(&self, partition: &Partition, places: &[Option<i32>], at: usize) -> Option<i32> {
+        let racks: Vec<usize> = places.iter().flatten().filter_map(|id| self.rack(*id)).collect();
+        let counts_firsts = at == 0 && partition.measure == Measure::Number;
+        let rank = |(id, load): (&i32, &Load)| {
+            let is_new = !partition.replicas.contains(id);
+            if places.contains(&Some(*id)) || (is_new && !load.takes(partition.size)) {
+                return None;
+            }
+            let crowd = racks.iter().filter(|rack| Some(**rack) == load.rack).count();
+            let firsts = if counts_firsts { load.firsts } else { 0 };
+            Some((crowd, load.state == State::Down, is_new, firsts, load.weights[partition.measure as usize], *id))
+        };
+        self.loads.iter().filter_map(rank).min().map(|(.., id)| id)
+    }
+
+    /// Returns `count` brokers for the partition, or fewer if there are not enough.
+    fn place(&self, partition: &Partition, count: usize) -> Vec<i32> {
+        if count > self.loads.len() {
+            return Vec::new();
+        }
+        let mut places: Vec<Option<i32>> = partition.replicas.iter().map(|id| self.loads.contains_key(id).then_some(*id)).collect();
+        // If there are too many replicas, those that are down are removed first, because they may
+        // lack records. Then come those without a broker, those in the fullest rack, and the last
+        // ones.
+        while places.len() > count {
+            let spare = |at: &usize| places[*at].map_or((false, usize::MAX), |id| (self.is_down(id), self.crowd(&places, id)));
+            let gone = (0..places.len()).max_by_key(spare).unwrap_or_default();
+            places.remove(gone);
+        }
+        places.resize(count, None);
+        while let Some(at) = places.iter().position(Option::is_none) {
+            let Some(best) = self.best(partition, &places, at) else { return Vec::new() };
+            places[at] = Some(best);
+        }
+        // Each round moves one replica to an emptier rack, so the rounds come to an end.
+        loop {
+            let moves = (0..count).filter_map(|at| {
+                let from = places[at].filter(|id| self.crowd(&places, *id) > 0)?;
+                let mut others = places.clone();
+                others[at] = None;
+                let to = self.best(partition, &others, at)?;
+                (self.crowd(&others, to) < self.crowd(&others, from) && !self.is_down(to)).then_some((at, from, to))
+            });
+            let chosen = moves.max_by_key(|(at, from, _)| {
+                (self.crowd(&places, *from), self.is_down(*from), *at != 0, self.weight(*from, partition.measure))
+            });
+            let Some((at, _, to)) = chosen else { return places.into_iter().flatten().collect() };
+            places[at] = Some(to);
+        }
+    }
+
+    /// Returns whether `to` can replace `from`. It cannot if the partition would then be spread
+    /// less evenly over the racks.
+    fn can_replace(&self, partition: &Partition, from: i32, to: i32) -> bool {
+        #[cfg(test)]
+        crate::tests::count_look();
+        let crowd = |id: i32| {
+            let rack = self.rack(id);
+            partition.replicas.iter().filter(|other| **other != from && rack.is_some() && self.rack(**other) == rack).count()
+        };
+        let has_room = || self.loads.get(&to).is_some_and(|load| load.takes(partition.size));
+        partition.replicas.contains(&from) && !partition.replicas.contains(&to) && crowd(to) <= crowd(from) && has_room()
+    }
+
+    /// Moves single replicas from the fullest brokers to the emptiest, each time the largest one
+    /// that the step allows. Returns whether any has moved.
+    fn even_out(&mut self, partitions: &mut [Partition], measure: Measure, step: Step) -> bool {
+        // The replicas of each broker, from light to heavy.
+        let mut shelves: BTreeMap<i32, Vec<(u64, usize)>> = BTreeMap::new();
+        for (at, partition) in partitions.iter().enumerate().filter(|(_, it)| it.measure == measure) {
+            partition.replicas.iter().for_each(|id| shelves.entry(*id).or_default().push((partition.weight(), at)));
+        }
+        shelves.values_mut().for_each(|shelf| shelf.sort_unstable());
+        let running = self.loads.keys().copied().filter(|id| !self.is_down(*id));
+        let mut by_weight: BTreeSet<(u64, i32)> = running.map(|id| (self.weight(id, measure), id)).collect();
+        let mean = by_weight.iter().map(|(weight, _)| weight).sum::<u64>() / by_weight.len().max(1) as u64;
+        let tolerance = if measure == Measure::Bytes { mean / TOLERANCE } else { 1 };
+        // A pair of brokers goes down the shelf only once, which keeps the cost linear.
+        let mut cursors: BTreeMap<(i32, i32), usize> = BTreeMap::new();
+        let mut has_moved = false;
+        while let Some((low, to)) = by_weight.pop_first() {
+            if self.loads.get(&to).is_none_or(|load| load.state != State::Open) {
+                continue;
+            }
+            let mut fuller = by_weight.iter().rev().take_while(|(high, _)| high - low > tolerance);
+            let found = fuller.find_map(|&(high, from)| {
+                let limit = match step {
+                    Step::UpToMean => high.saturating_sub(mean).min(mean.saturating_sub(low)),
+                    Step::HalfOfGap => (high - low) / 2,
+                    Step::MostOfGap => (high - low) * 3 / 4,
+                };
+                let shelf = shelves.get(&from)?;
+                let cursor = cursors.entry((from, to)).or_insert(shelf.len());
+                let end = shelf[..*cursor].partition_point(|(weight, _)| *weight <= limit);
+                let position = shelf[..end].iter().rposition(|(_, at)| self.can_replace(&partitions[*at], from, to));
+                *cursor = position.unwrap_or(0);
+                Some((high, from, shelf[position?].1))
+            });
+            let Some((high, from, at)) = found else { continue };
+            let partition = &mut partitions[at];
+            let replicas = partition.replicas.iter().map(|id| if *id == from { to } else { *id }).collect();
+            self.remove(partition);
+            self.settle(partition, replicas);
+            by_weight.remove(&(high, from));
+            by_weight.insert((high - partition.weight(), from));
+            by_weight.insert((low + partition.weight(), to));
+            has_moved = true;
+        }
+        has_moved
+    }
+
+    /// Reorders replicas, which moves no data, until no preferred leader has two partitions more
+    /// than another replica of its partition that may lead.
+    fn even_out_leaders(&mut self, mut partitions: Vec<&mut Partition>) {
+        // The first rounds close only wide gaps, so that few partitions change their leader twice.
+        let mut gap = partitions.len().max(2);
+        loop {
+            let mut has_changed = false;
+            for partition in &mut partitions {
+                #[cfg(test)]
+                crate::tests::count_look();
+                let firsts = |id: &i32| self.loads.get(id).map_or(0, |load| load.firsts);
+                let may_lead = |id: &i32| self.loads.get(id).is_some_and(|load| load.state.obstacle().is_none());
+                let others = partition.replicas.iter().enumerate().skip(1).filter(|(_, id)| may_lead(id));
+                let Some((fewest, at)) = others.map(|(at, id)| (firsts(id), at)).min() else { continue };
+                if firsts(&partition.replicas[0]) >= fewest + gap {
+                    self.remove(partition);
+                    partition.replicas.swap(0, at);
+                    self.add(partition);
+                    has_changed = true;
+                }
+            }
+            if gap == 2 && !has_changed {
+                return;
+            }
+            gap = (gap / 4).max(2);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

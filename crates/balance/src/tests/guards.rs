@@ -1,0 +1,329 @@
+//! The ways in which balancing could do harm. The model itself refuses an unclean election, another
+//! replication factor, a move without a leader, and the cancellation of a person's move.
+
+use std::time::Duration;
+
+use super::MIB;
+use super::world::{Disk, MINUTE, SECOND, World, given_up, hindrances};
+use crate::Trouble::{Paused, Unmended};
+use crate::{Balancer, Cause, Event, Measure, Move, Partition, Reason, Round, Timers};
+
+fn continuous() -> Balancer {
+    Balancer::continuous(Timers::default(), false)
+}
+
+/// Returns four brokers that are even, and each have two of four partitions.
+fn ring() -> World {
+    (1..=4).fold(World::of("----"), |world, id| world.with("t", 1, &[id, id % 4 + 1], 100))
+}
+
+/// Returns a cluster whose third broker is empty.
+fn lopsided() -> World {
+    World::of("---").with("t", 15, &[1, 2], 100).with("t", 15, &[2, 1], 100)
+}
+
+fn once(world: &World) -> Balancer {
+    Balancer::once(world.now, &world.view(), false, false).0
+}
+
+fn hindered(round: &Round) -> Vec<Cause> {
+    round.events.iter().filter_map(|event| if let Event::Hindered(it) = event { Some(it.cause) } else { None }).collect()
+}
+
+/// Runs a round now and one after a time, and returns the second.
+fn after(world: &mut World, balancer: &mut Balancer, time: Duration) -> Round {
+    assert_eq!(world.round(balancer, SECOND).begin, []);
+    world.round(balancer, time)
+}
+
+#[test]
+fn a_dead_broker_is_healed_after_its_timer_and_its_copy_stays_until_then() {
+    let (mut world, mut balancer) = (ring(), continuous());
+    world.stop(4);
+    assert_eq!(hindered(&world.round(&mut balancer, SECOND)), [Cause::Waiting, Cause::Down(4)]);
+    assert_eq!(balancer.next_timer(world.now), Some(world.now + 15 * MINUTE));
+    let round = world.round(&mut balancer, 15 * MINUTE - SECOND);
+    assert!(round.begin.is_empty() && round.events.is_empty(), "it is said once: {round:?}");
+    let round = world.round(&mut balancer, SECOND);
+    assert_eq!(round.begin.iter().map(|it| it.reason).collect::<Vec<_>>(), [Reason::BrokerDown(4); 2]);
+    assert_eq!(world.mib()[3], 200);
+    world.finish(&mut balancer);
+    assert_eq!(world.mib()[3], 0);
+}
+
+#[test]
+fn the_timer_begins_again_for_a_broker_that_flaps_for_a_new_balancer_and_after_blindness() {
+    let (mut world, mut balancer) = (ring(), continuous());
+    let interruptions: [fn(&mut World, &mut Balancer); 3] = [
+        |world, balancer| {
+            world.start(4);
+            world.round(balancer, SECOND);
+            world.stop(4);
+        },
+        |_, balancer| *balancer = continuous(),
+        |_, balancer| balancer.lose_sight(),
+    ];
+    world.stop(4);
+    for interrupt in interruptions {
+        assert_eq!(after(&mut world, &mut balancer, 14 * MINUTE).begin, []);
+        interrupt(&mut world, &mut balancer);
+    }
+    assert_eq!(after(&mut world, &mut balancer, 14 * MINUTE).begin, []);
+    assert_eq!(world.round(&mut balancer, MINUTE).begin.len(), 2);
+}
+
+#[test]
+fn a_broker_that_is_stopped_to_repair_its_disk_gets_a_timer_of_its_own() {
+    let (mut world, mut balancer) = (World::of("---").with("t", 1, &[1, 2, 3], 100).with("u", 1, &[1, 2], 100), continuous());
+    world.machine(1).disks.push(Disk { total: MIB, is_offline: true, ..Disk::default() });
+    world.logs[0].disks.insert(1, 1);
+    world.settle();
+    assert_eq!(after(&mut world, &mut balancer, 20 * MINUTE).begin, []);
+    world.stop(1);
+    assert_eq!(after(&mut world, &mut balancer, 14 * MINUTE).begin, []);
+}
+
+#[test]
+fn healing_is_cancelled_if_the_broker_returns() {
+    let mut world = ring();
+    world.stop(4);
+    let mut balancer = once(&world);
+    world.round(&mut balancer, SECOND);
+    world.start(4);
+    assert_eq!(world.round(&mut balancer, SECOND).cancel.len(), 2);
+    assert_eq!(given_up(&world.round(&mut balancer, SECOND)), [Cause::Returned(4); 2]);
+    assert_eq!(world.mib(), [200; 4]);
+}
+
+#[test]
+fn a_move_is_not_cancelled_if_only_its_new_replica_is_in_sync() {
+    let mut world = World::of("------").with("t", 1, &[1, 2], 100);
+    world.stop(2);
+    let mut balancer = once(&world);
+    let target = world.round(&mut balancer, SECOND).begin[0].copies[0].broker;
+    world.start(2);
+    (world.logs[0].state.isr, world.logs[0].state.leader) = (vec![target], Some(target));
+    assert_eq!(world.round(&mut balancer, SECOND).cancel, []);
+}
+
+#[test]
+fn with_over_a_third_of_the_brokers_down_it_only_reports() {
+    let (mut world, mut balancer) = (ring(), continuous());
+    world.stop(2);
+    world.stop(4);
+    assert_eq!(world.plan().moves, []);
+    assert!(hindrances(&world.plan()).contains(&(Unmended(Reason::BrokerDown(2)), Cause::TooManyDown)));
+    assert_eq!(after(&mut world, &mut balancer, 60 * MINUTE).begin, []);
+    world.start(2);
+    assert_eq!(after(&mut world, &mut balancer, 14 * MINUTE).begin, [], "the other may be about to return too");
+    assert_ne!(world.round(&mut balancer, MINUTE).begin, []);
+}
+
+#[test]
+fn evening_begins_after_ten_minutes_of_skew_and_pauses_for_a_restart() {
+    let (mut world, mut balancer) = (lopsided(), continuous());
+    assert_eq!(after(&mut world, &mut balancer, 9 * MINUTE).begin, []);
+    world.stop(1);
+    assert_eq!(after(&mut world, &mut balancer, 5 * MINUTE).begin, []);
+    assert_eq!(hindrances(&Balancer::once(world.now, &world.view(), true, false).1), [(Paused, Cause::Down(1))]);
+    world.start(1);
+    assert_eq!(after(&mut world, &mut balancer, 9 * MINUTE).begin, []);
+    assert_ne!(world.round(&mut balancer, MINUTE).begin, []);
+    world.finish(&mut balancer);
+    assert!(world.mib().iter().all(|mib| mib.abs_diff(2000) <= 100), "{:?}", world.mib());
+}
+
+#[test]
+fn a_skew_below_a_fifth_moves_nothing_unless_a_person_asks_or_a_run_was_interrupted() {
+    let skewed = |count| World::of("--").with("t", count, &[1], 10).with("u", 200 - count, &[2], 10);
+    assert_eq!(after(&mut skewed(115), &mut continuous(), 60 * MINUTE).begin, []);
+    assert_eq!(skewed(115).plan().moves.len(), 10);
+    assert_eq!(skewed(108).plan().moves, []);
+    assert_eq!(Balancer::once(SECOND, &skewed(108).view(), false, true).1.moves.len(), 3);
+}
+
+#[test]
+fn a_balancer_at_rest_wakes_when_the_load_changes_or_an_obstacle_goes() {
+    let (mut world, mut balancer) = (World::of("--").with("t", 100, &[1], 10).with("u", 100, &[2], 10), continuous());
+    assert_eq!(after(&mut world, &mut balancer, 60 * MINUTE).begin, []);
+    world.logs[..100].iter_mut().for_each(|it| (it.state.size, it.state.min_isr) = (20 * MIB, 2));
+    assert_eq!(hindered(&world.round(&mut balancer, SECOND)), [Cause::MinIsr]);
+    assert!(after(&mut world, &mut balancer, 60 * MINUTE).events.is_empty());
+    world.logs.iter_mut().for_each(|it| it.state.min_isr = 1);
+    assert_ne!(after(&mut world, &mut balancer, 10 * MINUTE).begin, []);
+}
+
+#[test]
+fn a_partition_moves_at_most_once_in_six_hours() {
+    let (mut world, mut balancer) = (World::of("--").with("t", 4, &[1], 100), continuous());
+    after(&mut world, &mut balancer, 10 * MINUTE);
+    world.finish(&mut balancer);
+    world.logs.iter_mut().filter(|it| it.state.replicas == [2]).for_each(|it| it.state.size *= 10);
+    assert_eq!(hindered(&world.round(&mut balancer, SECOND)), [Cause::Resting]);
+    assert_eq!(world.round(&mut balancer, 300 * MINUTE).begin, []);
+    world.round(&mut balancer, 60 * MINUTE);
+    assert_ne!(world.round(&mut balancer, 10 * MINUTE).begin, []);
+}
+
+#[test]
+fn a_broker_takes_part_in_five_copies_at_a_time() {
+    let mut world = lopsided();
+    let mut balancer = once(&world);
+    let copies = |round: Round| round.begin.iter().filter(|it| !it.copies.is_empty()).count();
+    assert_eq!([copies(world.round(&mut balancer, SECOND)), copies(world.round(&mut balancer, SECOND))], [5, 0]);
+}
+
+#[test]
+fn a_new_balancer_takes_over_the_marked_moves_and_plans_on_their_end() {
+    let mut world = lopsided();
+    let (mut first, whole) = Balancer::once(world.now, &world.view(), false, false);
+    world.round(&mut first, SECOND);
+    let (mut second, rest) = Balancer::once(world.now, &world.view(), false, true);
+    assert_eq!(rest.moves.iter().filter(|it| it.reason == Reason::Resumed).count(), 5);
+    let bytes = |moves: &[Move]| moves.iter().map(Move::bytes).sum::<u64>();
+    assert_eq!(bytes(&rest.moves), bytes(&whole.moves));
+    world.stop(3);
+    assert_eq!(world.round(&mut second, SECOND).cancel.len(), 5);
+}
+
+#[test]
+fn a_full_volume_is_not_emptied_by_a_plan_that_forgets_its_moves() {
+    let mut world = World::of("--").with("t", 10, &[1], 100).with("u", 6, &[2], 100);
+    world.machine(1).disks[0].total = 1100 * MIB;
+    let mut first = once(&world);
+    assert_eq!(world.round(&mut first, SECOND).begin.len(), 2);
+    assert!(world.plan().moves.iter().all(|it| it.reason == Reason::Resumed));
+}
+
+#[test]
+fn a_volume_is_relieved_to_its_mark_and_no_further_although_files_are_deleted_late() {
+    let mut world = World::of("--").with("t", 90, &[1], 10).with("u", 60, &[2], 10);
+    world.machine(1).disks[0].total = 1000 * MIB;
+    let mut balancer = continuous();
+    for _ in 0..12 {
+        world.round(&mut balancer, 5 * SECOND);
+        world.copy();
+        let left = 900 - world.mib()[0];
+        world.machine(1).disks[0].other = left * MIB;
+    }
+    assert!(world.mib() == [750, 750] && balancer.awaits_deletion(), "{:?}", world.mib());
+    world.machine(1).disks[0].other = 0;
+    assert!(world.round(&mut balancer, SECOND).begin.is_empty() && !balancer.awaits_deletion());
+    world.machine(1).disks[0].other = 100 * MIB;
+    assert_ne!(world.round(&mut balancer, 3 * MINUTE).begin, [], "these files are another program's");
+}
+
+#[test]
+fn the_moves_of_a_person_are_not_touched_and_pause_all_but_healing() {
+    let mut world = lopsided().with("u", 1, &[1, 2], 100);
+    world.machines.insert(4, world.machines[&3].clone());
+    world.reassign(30, &[1, 4]);
+    assert_eq!((world.plan().moves, hindrances(&world.plan())), (vec![], vec![(Paused, Cause::OthersMove)]));
+    world.stop(4);
+    let mut balancer = continuous();
+    let round = after(&mut world, &mut balancer, 60 * MINUTE);
+    assert!(round.do_others_move && round.cancel.is_empty() && round.begin.is_empty(), "{round:?}");
+    world.stop(2);
+    assert_eq!(world.plan().moves.len(), 30);
+}
+
+#[test]
+fn a_person_who_changes_or_cancels_a_move_ends_the_plan() {
+    for is_cancelled in [false, true] {
+        let mut world = lopsided();
+        let mut balancer = once(&world);
+        let one = world.round(&mut balancer, SECOND).begin.into_iter().find(|it| !it.copies.is_empty()).expect("a copy");
+        if is_cancelled {
+            world.cancel(&one.name);
+            assert_eq!(given_up(&world.round(&mut balancer, SECOND)), [], "the metadata may be old");
+        } else {
+            world.reassign(one.name.partition as usize, &[one.to[1], one.to[0]]);
+        }
+        assert_eq!(given_up(&world.round(&mut balancer, MINUTE))[..2], [Cause::Changed, Cause::Stopped]);
+        assert_eq!(balancer.waiting(), []);
+    }
+}
+
+#[test]
+fn a_move_to_a_broker_that_dies_is_cancelled_and_planned_again() {
+    let (mut world, mut balancer) = (World::of("-----").with("t", 1, &[1, 2], 100), continuous());
+    world.stop(2);
+    let first = after(&mut world, &mut balancer, 15 * MINUTE).begin[0].copies[0].broker;
+    world.stop(first);
+    assert_eq!(world.round(&mut balancer, SECOND).cancel.len(), 1);
+    let round = world.round(&mut balancer, SECOND);
+    assert!(given_up(&round) == [Cause::Down(first)] && round.begin[0].copies[0].broker != first, "{round:?}");
+}
+
+#[test]
+fn a_target_that_fills_gets_no_more_and_its_moves_are_cancelled() {
+    let mut world = lopsided();
+    let mut balancer = once(&world);
+    world.round(&mut balancer, SECOND);
+    world.machine(3).disks[0].other = 16_200 * MIB;
+    assert_eq!(world.round(&mut balancer, SECOND).cancel.len(), 5);
+    let mut causes = world.finish(&mut balancer);
+    causes.dedup();
+    assert_eq!((causes, world.mib()[2]), (vec![Cause::Full(3), Cause::NoRoom], 0));
+}
+
+#[test]
+fn a_topic_may_be_deleted_while_it_moves() {
+    let mut world = lopsided();
+    let mut balancer = once(&world);
+    world.round(&mut balancer, SECOND);
+    world.logs.clear();
+    assert!(given_up(&world.round(&mut balancer, SECOND)).iter().all(|cause| *cause == Cause::Deleted) && balancer.is_idle());
+}
+
+#[test]
+fn a_move_that_gains_nothing_is_reported_once_with_the_rate_that_it_needs() {
+    let mut world = World::of("--").with("t", 4, &[1], 100);
+    world.logs.iter_mut().for_each(|it| it.state.rate = 3 * MIB);
+    let mut balancer = once(&world);
+    let mut stalled = |copied, time| {
+        world.logs.iter_mut().for_each(|it| it.copied = copied);
+        let events = world.round(&mut balancer, time).events;
+        events.iter().filter_map(|event| if let Event::Stalled { needs, .. } = event { Some(*needs / MIB) } else { None }).collect()
+    };
+    let said: [Vec<u64>; 6] = [(0, 0), (0, 0), (1, 11), (1, 9), (1, 1), (1, 20)].map(|(copied, minutes)| stalled(copied, minutes * MINUTE));
+    assert_eq!(said, [vec![], vec![], vec![], vec![], vec![6, 6], vec![]]);
+}
+
+#[test]
+fn a_partition_stays_if_its_move_would_refuse_writes_or_could_not_be_throttled() {
+    type Change = fn(&mut Partition);
+    let changes: [(Change, Cause); 3] = [
+        (|it| it.min_isr = 3, Cause::MinIsr),
+        (|it| it.unthrottled = Some(Cause::ThrottlesAll), Cause::ThrottlesAll),
+        (|it| it.isr.truncate(1), Cause::OutOfSync),
+    ];
+    for (change, cause) in changes {
+        let mut world = lopsided();
+        let mut earlier = once(&world);
+        world.logs.iter_mut().for_each(|it| change(&mut it.state));
+        assert_eq!((world.plan().moves, hindrances(&world.plan())), (vec![], vec![(Unmended(Reason::Skew(Measure::Bytes)), cause)]));
+        assert!(world.round(&mut earlier, SECOND).begin.iter().all(|it| it.copies.is_empty()), "{cause}");
+    }
+}
+
+#[test]
+fn nothing_is_planned_on_metadata_from_before_the_end_of_a_move() {
+    let mut world = World::of("----").with("t", 1, &[1, 2], 100);
+    let mut balancer = Balancer::continuous(Timers { heal_after: Duration::ZERO, ..Timers::default() }, false);
+    world.stop(2);
+    world.finish(&mut balancer);
+    world.logs[0].state.replicas.push(2);
+    world.logs[0].disks.insert(2, 0);
+    assert_eq!(world.round(&mut balancer, SECOND).begin, []);
+}
+
+#[test]
+fn a_refused_move_is_tried_again_after_a_pause() {
+    let (mut world, mut balancer) = (World::of("---").with("t", 1, &[1, 2], 100), continuous());
+    world.stop(2);
+    let name = after(&mut world, &mut balancer, 15 * MINUTE).begin.remove(0).name;
+    world.cancel(&name);
+    balancer.refused(world.now, &name);
+    assert_eq!(after(&mut world, &mut balancer, MINUTE).begin.len(), 1);
+}

@@ -1,0 +1,210 @@
+//! Each step of a plan, and what it leaves alone.
+
+use super::MIB;
+use super::world::{Disk, World, hindrances};
+use crate::Trouble::{LeftOut, Unmended};
+use crate::{Balancer, Cause, Measure, Plan, Reason, Scope, plan};
+
+fn reasons(plan: &Plan) -> Vec<Reason> {
+    let mut reasons: Vec<Reason> = plan.moves.iter().map(|it| it.reason).collect();
+    reasons.dedup();
+    reasons
+}
+
+fn second_disk(world: &mut World, id: i32, mib: u64) {
+    world.machine(id).disks.push(Disk { total: mib * MIB, ..Disk::default() });
+}
+
+#[test]
+fn the_partitions_with_the_fewest_replicas_in_sync_are_healed_first() {
+    let mut world = World::of("------").with("a", 1, &[1, 2, 3], 900).with("b", 1, &[1, 2, 4], 5).with("c", 1, &[2, 3, 5], 5);
+    world.stop(1);
+    world.stop(4);
+    let plan = world.rebalance();
+    assert_eq!(plan.moves[..2].iter().map(|it| it.name.to_string()).collect::<Vec<_>>(), ["b-0", "a-0"]);
+    assert!(world.logs.iter().all(|it| it.state.isr.len() == 3));
+}
+
+#[test]
+fn two_replicas_in_one_rack_are_better_than_one_too_few() {
+    let mut world = World::of("aabc").with("t", 1, &[1, 3, 4], 10);
+    world.stop(4);
+    assert_eq!(hindrances(&world.rebalance()), []);
+    assert_eq!(world.logs[0].state.replicas, [1, 3, 2]);
+    world.start(4);
+    assert_eq!(reasons(&world.rebalance()), [Reason::Racks]);
+    assert!(world.logs[0].state.replicas.contains(&4));
+}
+
+#[test]
+fn only_the_replicas_on_a_failed_disk_are_replaced() {
+    let mut world = World::of("---").with("t", 2, &[1, 2], 10);
+    second_disk(&mut world, 1, 9000);
+    world.logs[1].disks.insert(1, 1);
+    world.machine(1).disks[1].is_offline = true;
+    world.settle();
+    let plan = world.rebalance();
+    assert_eq!((reasons(&plan), hindrances(&plan).pop()), (vec![Reason::DiskFailed(1)], Some((LeftOut, Cause::Failed(1)))));
+    assert_eq!(world.mib(), [10, 20, 10]);
+}
+
+#[test]
+fn healing_needs_no_sizes_and_may_fill_a_volume_further_than_evening() {
+    let mut world = World::of("---").with("t", 2, &[1, 2], 100);
+    world.stop(1);
+    world.machines.values_mut().for_each(|it| it.disks[0].other = it.disks[0].total / 100 * 85);
+    assert_eq!(reasons(&world.plan()), [Reason::BrokerDown(1)]);
+    world.machine(3).disks[0].other = 15_560 * MIB;
+    assert!(hindrances(&world.plan()).contains(&(Unmended(Reason::BrokerDown(1)), Cause::NoRoom)));
+    world.machines.values_mut().for_each(|it| it.is_silent = true);
+    assert_eq!(reasons(&world.plan()), [Reason::BrokerDown(1)]);
+}
+
+#[test]
+fn what_cannot_be_mended_is_named_and_the_rest_is_done() {
+    let mut world = World::of("---").with("all", 2, &[1, 2, 3], 10).with("one", 1, &[3], 10).with("two", 1, &[3, 1], 10);
+    world.stop(3);
+    let plan = world.rebalance();
+    assert_eq!(
+        plan.hindrances.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        [
+            "broker 3 is down, and its replicas are not replaced, because there is no leader to copy from (one-0)",
+            "broker 3 is down, and its replicas are not replaced, because no other broker can take a replica (all-0 and 1 more)",
+        ]
+    );
+    assert_eq!(world.logs[3].state.replicas, [2, 1]);
+}
+
+#[test]
+fn a_full_volume_is_relieved_within_its_broker_first_and_no_further_than_needed() {
+    let mut world = World::of("--").with("a", 10, &[1], 100).with("b", 10, &[2], 100);
+    world.machine(1).disks[0].total = 1100 * MIB;
+    second_disk(&mut world, 1, 2000);
+    world.machine(1).disks[1].other = 1350 * MIB;
+    let plan = world.rebalance();
+    let copies: Vec<_> = plan.moves.iter().map(|it| (it.reason, it.copies[0].broker, it.copies[0].directory.as_deref())).collect();
+    assert!(copies.len() == 2 && copies.contains(&(Reason::VolumeFull(1), 1, Some("1"))), "{copies:?}");
+    assert!(world.fullness().values().all(|percent| *percent <= 75.0), "{:?}", world.fullness());
+}
+
+#[test]
+fn nothing_moves_between_full_volumes_or_to_one_that_is_too_small() {
+    let mut world = World::of("---").with("t", 1, &[1], 14_000).with("u", 5, &[2], 100);
+    world.machine(2).disks[0].other = 13_500 * MIB;
+    world.machine(3).disks[0].total = 100 * MIB;
+    let plan = world.plan();
+    assert_eq!(plan.moves, []);
+    assert_eq!(hindrances(&plan)[..2], [1, 2].map(|id| (Unmended(Reason::VolumeFull(id)), Cause::NoRoom)));
+}
+
+#[test]
+fn other_programs_do_not_make_a_large_volume_count_as_full() {
+    let mut world = World::of("--").with("t", 4, &[1], 100);
+    world.machines.values_mut().for_each(|it| it.disks[0] = Disk { total: 1 << 40, other: 950 << 30, ..Disk::default() });
+    assert_eq!(hindrances(&world.rebalance()), []);
+    assert_eq!(world.mib(), [200, 200]);
+}
+
+#[test]
+fn a_directory_that_fills_beside_an_empty_one_is_evened_out() {
+    let mut world = World::of("-").with("t", 20, &[1], 100);
+    world.machine(1).disks[0].total = 4000 * MIB;
+    second_disk(&mut world, 1, 4001);
+    assert_eq!(reasons(&world.rebalance()), [Reason::Skew(Measure::Directories)]);
+    let fullness = world.fullness();
+    assert!((fullness[&(1, 0)] - fullness[&(1, 1)]).abs() <= 5.1, "{fullness:?}");
+}
+
+#[test]
+fn a_cordoned_broker_is_neither_filled_nor_emptied() {
+    let mut world = World::of("----").with("t", 8, &[1], 100).with("u", 4, &[2], 100);
+    [1, 4].into_iter().for_each(|id| world.machine(id).disks[0].is_cordoned = true);
+    world.rebalance();
+    assert_eq!(world.mib(), [800, 200, 200, 0]);
+}
+
+#[test]
+fn a_broker_without_a_rack_among_racks_gets_only_what_must_be_healed() {
+    let mut world = World::of("ab-").with("t", 6, &[1, 2], 100);
+    assert_eq!(hindrances(&world.rebalance()), [(LeftOut, Cause::NoRack(3))]);
+    assert_eq!(world.mib(), [600, 600, 0]);
+    world.stop(1);
+    world.rebalance();
+    assert_eq!(world.mib(), [0, 600, 600]);
+}
+
+#[test]
+fn leaders_are_even_for_each_topic_and_in_all_without_a_copy() {
+    let mut world = World::of("---").with("a", 6, &[1, 2, 3], 10).with("b", 6, &[2, 3, 1], 10).with("c", 6, &[3, 1, 2], 10);
+    world = ["d", "e", "f"].into_iter().fold(world, |world, topic| world.with(topic, 1, &[1, 2, 3], 10));
+    assert!(world.rebalance().moves.iter().all(|it| it.copies.is_empty()));
+    assert_eq!(world.sum(|it, id| u64::from(it.leader == Some(id) && *it.name.topic == *"b")), [2, 2, 2]);
+    assert_eq!(world.leaders(), [7, 7, 7]);
+}
+
+#[test]
+fn leaders_only_copies_nothing_and_finds_a_chain() {
+    let mut world = World::of("----").with("t", 2, &[1, 2], 500).with("t", 1, &[2, 3], 500);
+    let (mut balancer, plan) = Balancer::once(world.now, &world.view(), true, false);
+    assert!(plan.moves.iter().all(|it| it.copies.is_empty()));
+    world.finish(&mut balancer);
+    assert_eq!(world.leaders(), [1, 1, 1, 0]);
+}
+
+#[test]
+fn preferred_leaders_are_elected_after_a_restart() {
+    let mut world = World::of("--").with("t", 2, &[1, 2], 1).with("t", 2, &[2, 1], 1);
+    world.stop(1);
+    world.start(1);
+    assert_eq!(reasons(&world.rebalance()), [Reason::Election]);
+    assert_eq!(world.leaders(), [2, 2]);
+}
+
+#[test]
+fn busy_leaders_are_exchanged_for_quiet_ones() {
+    let mut world = World::of("--").with("t", 4, &[1, 2], 10).with("t", 4, &[2, 1], 10);
+    world.logs[..4].iter_mut().for_each(|it| it.state.rate = MIB);
+    assert_eq!(reasons(&world.rebalance()), [Reason::Skew(Measure::LeaderTraffic)]);
+    assert_eq!((world.leaders(), world.sum(|it, id| if it.leader == Some(id) { it.rate } else { 0 })), (vec![4, 4], vec![2 * MIB; 2]));
+}
+
+#[test]
+fn busy_replicas_are_exchanged_and_the_bytes_stay_even() {
+    let mut world = World::of("--").with("t", 4, &[1], 100).with("t", 4, &[2], 100);
+    world.logs[..4].iter_mut().for_each(|it| it.state.rate = MIB);
+    assert_eq!(reasons(&world.rebalance()), [Reason::Skew(Measure::Traffic)]);
+    assert_eq!((world.mib(), world.sum(|it, _| it.rate)), (vec![400; 2], vec![2 * MIB; 2]));
+}
+
+#[test]
+fn a_new_broker_gets_some_of_every_topic_even_of_empty_ones() {
+    let mut world = World::of("---").with("a", 30, &[1, 2], 100).with("b", 30, &[1, 2], 90).with("c", 30, &[1, 2], 0);
+    world.rebalance();
+    for topic in ["a", "b", "c"] {
+        let replicas = world.sum(|it, _| u64::from(*it.name.topic == *topic));
+        assert!(replicas[2].abs_diff(20) <= 5, "{topic}: {replicas:?}");
+    }
+}
+
+#[test]
+fn a_small_disk_gets_only_what_fits() {
+    let mut world = World::of("---").with("t", 60, &[1], 100);
+    world.machine(3).disks[0].total = 1000 * MIB;
+    let plan = world.rebalance();
+    assert_eq!(hindrances(&plan), [(Unmended(Reason::Skew(Measure::Bytes)), Cause::NoRoom)]);
+    assert!(world.mib()[2] == 700 && world.mib()[0].abs_diff(world.mib()[1]) == 100, "{:?}", world.mib());
+}
+
+#[test]
+fn skew_is_shown_only_where_a_move_would_help() {
+    let skewed = |world: World| {
+        let plan = plan(&world.view(), &Scope::of_skew());
+        [Measure::Leaders, Measure::Bytes, Measure::Replicas].map(|measure| plan.skewed(measure).1.len())
+    };
+    assert_eq!(skewed(World::of("---")), [0; 3]);
+    assert_eq!(skewed(World::of("---").with("t", 1, &[1], 5000)), [0; 3]);
+    assert_eq!(skewed(World::of("---").with("t", 2, &[1, 2], 0)), [0; 3]);
+    assert_eq!(skewed(World::of("abb").with("t", 4, &[1, 2], 50).with("t", 4, &[3, 1], 50))[1..], [0; 2], "racks leave no choice");
+    assert_eq!(skewed(World::of("---").with("t", 12, &[1, 2, 3], 50)), [3, 0, 0]);
+    assert_eq!(skewed(World::of("--").with("t", 1, &[1], 50).with("t", 1, &[2], 5).with("u", 1, &[1], 50)), [0, 2, 0]);
+}

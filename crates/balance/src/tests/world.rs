@@ -1,0 +1,250 @@
+//! A cluster that obeys a balancer as Kafka's controller would, and fails a test if it is asked for
+//! anything that could do harm.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::MIB;
+use crate::{Balancer, Broker, Cause, Cluster, Directory, Event, Move, Name, Partition, Plan, Round, Stored, Trouble};
+
+pub(super) const SECOND: Duration = Duration::from_secs(1);
+pub(super) const MINUTE: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Default)]
+pub(super) struct Disk {
+    pub(super) total: u64,
+    /// The bytes of other programs.
+    pub(super) other: u64,
+    pub(super) is_offline: bool,
+    pub(super) is_cordoned: bool,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Machine {
+    pub(super) rack: Option<String>,
+    pub(super) is_down: bool,
+    pub(super) is_silent: bool,
+    pub(super) disks: Vec<Disk>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Log {
+    pub(super) state: Partition,
+    /// The disk of each replica, also of those that are being added.
+    pub(super) disks: BTreeMap<i32, usize>,
+    pub(super) futures: BTreeMap<i32, usize>,
+    /// The bytes that each copy has so far.
+    pub(super) copied: u64,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct World {
+    pub(super) now: Duration,
+    pub(super) machines: BTreeMap<i32, Machine>,
+    /// Sorted by name.
+    pub(super) logs: Vec<Log>,
+}
+
+impl World {
+    /// Returns brokers from 1 on, each with a disk of 16 GiB. Each letter is a rack, and `-` is none.
+    pub(super) fn of(racks: &str) -> World {
+        let machine = |rack: char| Machine {
+            rack: (rack != '-').then(|| rack.to_string()),
+            disks: vec![Disk { total: 16_384 * MIB, ..Disk::default() }],
+            ..Machine::default()
+        };
+        World { machines: (1..).zip(racks.chars().map(machine)).collect(), ..World::default() }
+    }
+
+    /// Adds partitions of this many MiB to a topic. Topics must come in the order of their names.
+    pub(super) fn with(mut self, topic: &str, count: usize, replicas: &[i32], mib: u64) -> World {
+        for _ in 0..count {
+            let last = self.logs.last().map(|it| &it.state.name).filter(|it| *it.topic == *topic);
+            let name = last.map_or(Name { topic: topic.into(), partition: 0 }, |it| Name { partition: it.partition + 1, ..it.clone() });
+            let (replicas, isr, leader) = (replicas.to_vec(), replicas.to_vec(), replicas.first().copied());
+            let disks = replicas.iter().map(|id| (*id, 0)).collect();
+            let state = Partition { name, replicas, isr, leader, min_isr: 1, size: mib * MIB, ..Partition::default() };
+            self.logs.push(Log { state, disks, ..Log::default() });
+        }
+        self
+    }
+
+    pub(super) fn machine(&mut self, id: i32) -> &mut Machine {
+        self.machines.get_mut(&id).expect("a broker")
+    }
+
+    pub(super) fn stop(&mut self, id: i32) {
+        self.machine(id).is_down = true;
+        self.settle();
+    }
+
+    pub(super) fn start(&mut self, id: i32) {
+        self.machine(id).is_down = false;
+        self.settle();
+    }
+
+    /// Makes the ISRs and the leaders follow the brokers and their disks.
+    pub(super) fn settle(&mut self) {
+        for Log { state, disks, .. } in &mut self.logs {
+            let is_offline = |id: &i32| self.machines[id].disks[disks[id]].is_offline;
+            state.offline = disks.keys().copied().filter(is_offline).collect();
+            state.isr = state.replicas.iter().copied().filter(|id| !self.machines[id].is_down && !is_offline(id)).collect();
+            state.leader = state.leader.filter(|id| state.isr.contains(id)).or(state.isr.first().copied());
+        }
+    }
+
+    fn stored(&self) -> BTreeMap<(i32, usize), Vec<Stored>> {
+        let mut stored = BTreeMap::<_, Vec<Stored>>::new();
+        for (partition, log) in self.logs.iter().enumerate() {
+            for (id, disk, is_future) in
+                log.disks.iter().map(|it| (it.0, it.1, false)).chain(log.futures.iter().map(|it| (it.0, it.1, true)))
+            {
+                let size = if is_future || !log.state.replicas.contains(id) { log.copied } else { log.state.size };
+                stored.entry((*id, *disk)).or_default().push(Stored { partition, size, is_future });
+            }
+        }
+        stored
+    }
+
+    /// Returns how full each disk is, in percent.
+    pub(super) fn fullness(&self) -> BTreeMap<(i32, usize), f64> {
+        let stored = self.stored();
+        let disks = self.machines.iter().flat_map(|(id, it)| it.disks.iter().enumerate().map(move |(at, disk)| ((*id, at), disk)));
+        let used = |key, disk: &Disk| disk.other + stored.get(&key).into_iter().flatten().map(|it| it.size).sum::<u64>();
+        disks.map(|(key, disk)| (key, 100.0 * used(key, disk) as f64 / disk.total as f64)).collect()
+    }
+
+    pub(super) fn view(&self) -> Cluster {
+        let (mut cluster, mut stored) = (Cluster::new(self.logs.iter().map(|it| it.state.clone()).collect()), self.stored());
+        for (id, machine) in &self.machines {
+            let directory = |(at, disk): (usize, &Disk)| {
+                let replicas = stored.remove(&(*id, at)).filter(|_| !disk.is_offline).unwrap_or_default();
+                let used = disk.other + replicas.iter().map(|it| it.size).sum::<u64>();
+                let space = Some((disk.total, disk.total.saturating_sub(used)));
+                Directory { path: at.to_string(), space, is_offline: disk.is_offline, is_cordoned: disk.is_cordoned, replicas }
+            };
+            let directories = (!machine.is_down && !machine.is_silent).then(|| machine.disks.iter().enumerate().map(directory).collect());
+            cluster.add(*id, Broker { rack: machine.rack.clone(), is_running: !machine.is_down, directories });
+        }
+        cluster
+    }
+
+    fn log(&mut self, name: &Name) -> &mut Log {
+        let at = self.logs.binary_search_by(|it| it.state.name.cmp(name)).expect("a partition");
+        &mut self.logs[at]
+    }
+
+    /// Begins a person's reassignment.
+    pub(super) fn reassign(&mut self, at: usize, to: &[i32]) {
+        let log = &mut self.logs[at];
+        log.disks.retain(|id, _| log.state.replicas.contains(id));
+        to.iter().for_each(|id| _ = log.disks.entry(*id).or_insert(0));
+        (log.state.target, log.state.is_marked) = (Some(to.to_vec()), false);
+    }
+
+    pub(super) fn cancel(&mut self, name: &Name) {
+        let log = self.log(name);
+        log.state.target.take().expect("a reassignment under way");
+        log.disks.retain(|id, _| log.state.replicas.contains(id));
+        self.settle();
+    }
+
+    fn begin(&mut self, one: &Move) {
+        let machines = self.machines.clone();
+        let log = self.log(&one.name);
+        let state = &mut log.state;
+        assert!(state.leader.is_some() && state.target.is_none() && log.futures.is_empty() && state.replicas == one.from, "{one:?}");
+        assert_eq!(one.to.iter().collect::<BTreeSet<_>>().len(), one.from.len(), "the replication factor of {one:?}");
+        for copy in &one.copies {
+            let disks = &machines[&copy.broker].disks;
+            let open = disks.iter().position(|it| !it.is_offline && !it.is_cordoned).expect("an open directory");
+            let disk = copy.directory.as_ref().map_or(open, |path| path.parse().expect("a number"));
+            assert!(!machines[&copy.broker].is_down && !disks[disk].is_offline && !disks[disk].is_cordoned, "{one:?}");
+            if one.from.contains(&copy.broker) { &mut log.futures } else { &mut log.disks }.insert(copy.broker, disk);
+        }
+        assert!(one.to.iter().all(|id| log.disks.contains_key(id)), "{one:?}");
+        if one.to.iter().all(|id| one.from.contains(id)) {
+            state.replicas.clone_from(&one.to);
+        } else {
+            assert!(one.reason.is_healing() || one.from.len() >= state.min_isr, "{one:?} refuses acks=all");
+            state.target = Some(one.to.clone());
+        }
+        (state.is_marked, log.copied) = (true, 0);
+    }
+
+    /// Lets time pass, and runs one round.
+    pub(super) fn round(&mut self, balancer: &mut Balancer, after: Duration) -> Round {
+        self.now += after;
+        let round = balancer.round(self.now, &self.view());
+        for name in &round.cancel {
+            assert!(self.log(name).state.is_marked, "the move of {name} is a person's");
+            self.cancel(name);
+        }
+        round.begin.iter().for_each(|one| self.begin(one));
+        for name in &round.elect {
+            let state = &mut self.log(name).state;
+            assert!(state.isr.contains(&state.replicas[0]), "the election of {name} is unclean");
+            state.leader = Some(state.replicas[0]);
+        }
+        round
+    }
+
+    /// Completes all copies.
+    pub(super) fn copy(&mut self) {
+        for log in &mut self.logs {
+            log.disks.append(&mut log.futures);
+            if let Some(target) = log.state.target.take() {
+                log.disks.retain(|id, _| target.contains(id));
+                log.state.replicas = target;
+            }
+            log.state.is_marked = false;
+        }
+        self.settle();
+    }
+
+    /// Runs rounds until the balancer has nothing to do, and returns the moves that it has given up.
+    pub(super) fn finish(&mut self, balancer: &mut Balancer) -> Vec<Cause> {
+        let mut causes = Vec::new();
+        for _ in 0..200 {
+            self.copy();
+            causes.extend(given_up(&self.round(balancer, 5 * SECOND)));
+            if balancer.is_idle() {
+                return causes;
+            }
+        }
+        panic!("it does not come to rest: {balancer:?}");
+    }
+
+    pub(super) fn plan(&self) -> Plan {
+        Balancer::once(self.now, &self.view(), false, false).1
+    }
+
+    /// Makes a plan as for a person, and carries it out.
+    pub(super) fn rebalance(&mut self) -> Plan {
+        let (mut balancer, plan) = Balancer::once(self.now, &self.view(), false, false);
+        assert_eq!(self.finish(&mut balancer), []);
+        plan
+    }
+
+    /// Returns the sum for each broker.
+    pub(super) fn sum(&self, weight: impl Fn(&Partition, i32) -> u64) -> Vec<u64> {
+        let of = |id: &i32| self.logs.iter().filter(|it| it.state.replicas.contains(id)).map(|it| weight(&it.state, *id)).sum();
+        self.machines.keys().map(of).collect()
+    }
+
+    pub(super) fn mib(&self) -> Vec<u64> {
+        self.sum(|it, _| it.size / MIB)
+    }
+
+    pub(super) fn leaders(&self) -> Vec<u64> {
+        self.sum(|it, id| u64::from(it.leader == Some(id)))
+    }
+}
+
+pub(super) fn given_up(round: &Round) -> Vec<Cause> {
+    round.events.iter().filter_map(|event| if let Event::GivenUp(_, cause) = event { Some(*cause) } else { None }).collect()
+}
+
+pub(super) fn hindrances(plan: &Plan) -> Vec<(Trouble, Cause)> {
+    plan.hindrances.iter().map(|it| (it.trouble, it.cause)).collect()
+}

@@ -1,0 +1,69 @@
+//! Estimates how fast partitions are written: the growth of the end offset times the mean size of a
+//! record. That needs no metrics, so it works with every broker.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::cluster::Name;
+
+/// A rate is the mean over about this time.
+const MEMORY: Duration = Duration::from_secs(300);
+
+#[derive(Debug)]
+struct Seen {
+    first_at: Duration,
+    at: Duration,
+    end: i64,
+    /// In bytes a second.
+    rate: f64,
+}
+
+#[derive(Debug, Default)]
+pub struct Meter(BTreeMap<Name, Seen>);
+
+impl Meter {
+    /// Notes that a partition's disk has these offsets in `size` bytes.
+    pub fn observe(&mut self, now: Duration, name: &Name, offsets: Range<i64>, size: u64) {
+        let fresh = Seen { first_at: now, at: now, end: offsets.end, rate: 0.0 };
+        // An end that goes back belongs to a new topic of the same name, or to a log that was cut.
+        let Some(seen) = self.0.get_mut(name).filter(|seen| seen.end <= offsets.end) else {
+            self.0.insert(name.clone(), fresh);
+            return;
+        };
+        let elapsed = now.saturating_sub(seen.at).as_secs_f64();
+        if elapsed > 0.0 {
+            let record = size as f64 / offsets.end.saturating_sub(offsets.start).max(1) as f64;
+            let latest = offsets.end.saturating_sub(seen.end) as f64 * record / elapsed;
+            let weight = (elapsed / now.saturating_sub(seen.first_at).min(MEMORY).as_secs_f64()).min(1.0);
+            *seen = Seen { first_at: seen.first_at, rate: seen.rate + weight * (latest - seen.rate), ..fresh };
+        }
+    }
+
+    /// Forgets the partitions that were not observed for a while, such as those of deleted topics.
+    pub fn expire(&mut self, now: Duration) {
+        self.0.retain(|_, seen| now.saturating_sub(seen.at) <= MEMORY);
+    }
+
+    /// Returns the bytes a second, or 0 before the second observation.
+    pub fn rate(&self, name: &Name) -> u64 {
+        self.0.get(name).map_or(0, |seen| seen.rate.round() as u64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_is_the_mean_of_the_last_minutes() {
+        let (mut meter, name) = (Meter::default(), Name::default());
+        let mut after = |seconds, end| {
+            meter.observe(Duration::from_secs(seconds), &name, 500..end, 100 * (end - 500) as u64);
+            meter.rate(&name)
+        };
+        assert_eq!([after(0, 1000), after(1, 1100), after(10, 1100)], [0, 10_000, 1000]);
+        assert_eq!([after(1000, 1100), after(1030, 4100)], [0, 1000], "a burst counts for a tenth");
+        assert_eq!(after(1040, 600), 0, "the topic is a new one");
+    }
+}
