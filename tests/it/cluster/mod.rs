@@ -11,6 +11,7 @@ mod hung_disks;
 mod moves;
 mod placement;
 mod probes;
+mod rebalance;
 mod secured;
 mod service;
 mod start;

@@ -14,7 +14,7 @@ use crate::tools::call;
 
 /// Writes 3 MB to each partition. A throttle of 1 KiB a second lets about a third of it pass at
 /// once.
-async fn fill(cluster: &Cluster, topic: &str, partitions: i32) {
+pub(super) async fn fill(cluster: &Cluster, topic: &str, partitions: i32) {
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
     for partition in 0..partitions {
         for _ in 0..6 {
@@ -23,28 +23,28 @@ async fn fill(cluster: &Cluster, topic: &str, partitions: i32) {
     }
 }
 
-fn done(cluster: &Cluster, line: &str) -> String {
+pub(super) fn done(cluster: &Cluster, line: &str) -> String {
     let said = ask(cluster, line);
     assert!(said.0, "{line}: {said:?}");
     said.1
 }
 
-fn refused(cluster: &Cluster, line: &str, words: &str) {
+pub(super) fn refused(cluster: &Cluster, line: &str, words: &str) {
     let said = ask(cluster, line);
     assert!(!said.0 && said.2.contains(words), "{line}: {said:?}");
 }
 
 /// A call of `ottla cluster` that runs beside the test, and ends with it.
-struct Running(Child);
+pub(super) struct Running(Child);
 
 impl Running {
-    fn start(cluster: &Cluster, line: &str) -> Running {
+    pub(super) fn start(cluster: &Cluster, line: &str) -> Running {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
         command.arg("cluster").args(line.split(' ')).args(["--bootstrap-server", &cluster.bootstrap()]);
         Running(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("starts"))
     }
 
-    fn says(&mut self, words: &str) {
+    pub(super) fn says(&mut self, words: &str) {
         let mut said = Vec::new();
         for line in BufReader::new(self.0.stderr.as_mut().expect("a pipe")).lines().map_while(Result::ok) {
             if line.contains(words) {

@@ -8,6 +8,7 @@ use ottla_security::tls::CertificateInfo;
 use ottla_wire::internal::service_report::ServiceReport;
 
 use crate::common::topic_partition::TopicPartition;
+use crate::protocol::messages::describe_log_dirs_response::DescribeLogDirsTopic;
 use crate::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use crate::protocol::messages::metadata_response::MetadataResponsePartition;
 
@@ -22,6 +23,7 @@ pub(super) struct Facts {
     pub(super) cluster_id: Option<String>,
     /// The registered brokers, and all others that have a replica.
     pub(super) brokers: BTreeMap<i32, Broker>,
+    pub(super) racks: BTreeMap<i32, String>,
     /// Why `brokers` may lack fenced brokers that have no replica.
     pub(super) unlisted_brokers: Option<Gap>,
     /// The damage that each broker knows of. Apache Kafka keeps no account of it.
@@ -124,6 +126,9 @@ pub(super) struct Disk {
     /// Negative if the broker does not report it, as is `usable_bytes`.
     pub(super) total_bytes: i64,
     pub(super) usable_bytes: i64,
+    pub(super) is_cordoned: bool,
+    /// The replicas that it holds.
+    pub(super) topics: Vec<DescribeLogDirsTopic>,
 }
 
 pub(super) struct Topic {

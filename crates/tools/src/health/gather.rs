@@ -108,6 +108,7 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
         now_ms: SystemClock::new().now_ms(),
         cluster_id: metadata.cluster_id,
         brokers,
+        racks: metadata.brokers.into_iter().filter_map(|it| Some((it.node_id, it.rack?))).collect_map(),
         unlisted_brokers: fenced.err(),
         damage,
         services,
@@ -278,12 +279,19 @@ async fn disks(connection: &Connection, stored: &mut Stored) -> Known<Vec<Disk>>
     accepted(if is_refused { ErrorCode::ClusterAuthorizationFailed.code() } else { response.error_code }, DESCRIBE_CLUSTER)?;
     let mut disks = Vec::new();
     for it in response.results {
-        for topic in it.topics {
+        for topic in &it.topics {
             let current = topic.partitions.iter().filter(|it| !it.is_future_key);
             stored.sizes.extend(current.map(|it| (TopicPartition::new(topic.name.as_str(), it.partition_index), it.partition_size)));
-            stored.topics.push(topic.name);
+            stored.topics.push(topic.name.clone());
         }
-        disks.push(Disk { path: it.log_dir, is_offline: it.error_code != 0, total_bytes: it.total_bytes, usable_bytes: it.usable_bytes });
+        disks.push(Disk {
+            path: it.log_dir,
+            is_offline: it.error_code != 0,
+            total_bytes: it.total_bytes,
+            usable_bytes: it.usable_bytes,
+            is_cordoned: it.is_cordoned,
+            topics: it.topics,
+        });
     }
     Ok(disks)
 }

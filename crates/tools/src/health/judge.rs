@@ -38,6 +38,8 @@ pub(super) fn cluster(facts: &Facts) -> Report {
         checks.push(super::bucket::judge(facts));
     }
     checks.extend((!facts.services.is_empty()).then(|| services(facts)));
+    // It comes last, so that the others keep their places in the JSON.
+    checks.extend(super::balance::judge(facts));
     Report { cluster_id: facts.cluster_id.clone(), node: None, checks }
 }
 

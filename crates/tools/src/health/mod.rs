@@ -1,11 +1,12 @@
 //! `ottla health` says on one screen what is wrong with a cluster and what to do, or whether a node
 //! can be stopped. It uses only Kafka's protocol, so it also works with Apache Kafka.
 //!
-//! `gather`, `hanging` and `uploads` ask the cluster for [`facts`]. `judge`, `bucket` and `can_stop`
-//! turn these into a [`report`] without any I/O, and `screen` prints it.
+//! `gather`, `hanging` and `uploads` ask the cluster for [`facts`]. `judge`, `bucket`, `balance` and
+//! `can_stop` turn these into a [`report`] without any I/O, and `screen` prints it.
 //!
 //! Invariant: what the cluster does not tell is reported as not checked, and never as good.
 
+mod balance;
 mod bucket;
 mod can_stop;
 mod facts;
@@ -51,7 +52,7 @@ pub(super) fn command() -> Command {
         .args([
             optional_value("wait", "DURATION", "Look again until there is no problem, at most this long, as in 90s [default: 10m]"),
             value("can-stop", "NODE", "Only say whether partitions and quorum can do without the node with this id"),
-            flag("fail-on-warning", "Count warnings as problems, such as a certificate that expires soon"),
+            flag("fail-on-warning", "Count warnings as problems, such as a certificate that expires soon, but not those of balance"),
         ])
         .args(connection_args())
         .arg(args::wait_limit("The most time that a node may take for an answer [default: 5000]").help_heading("Connection"))

@@ -11,6 +11,10 @@ use crate::exit::excerpt;
 /// How many items of a finding the JSON names.
 const KEPT_ITEMS: usize = 100;
 
+/// The check whose warnings never count as problems. Leaders are uneven after every restart, and a
+/// script that waits between two restarts must not stop for that.
+pub(super) const BALANCE: &str = "balance";
+
 /// From the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Status {
@@ -49,7 +53,7 @@ impl Report {
     }
 
     pub(super) fn count_warnings_as_problems(&mut self) {
-        for finding in self.checks.iter_mut().flat_map(|check| &mut check.findings) {
+        for finding in self.checks.iter_mut().filter(|check| check.name != BALANCE).flat_map(|check| &mut check.findings) {
             finding.severity = Status::Problem;
         }
     }

@@ -6,6 +6,7 @@ use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unrea
 use super::report::{Report, Status};
 use super::{can_stop, judge, screen};
 use crate::common::topic_partition::TopicPartition;
+use crate::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsTopic};
 use crate::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use crate::protocol::messages::metadata_response::MetadataResponsePartition;
 
@@ -14,7 +15,7 @@ const DAY_MS: i64 = 86_400_000;
 const GIB: i64 = 1 << 30;
 
 fn disk(total_bytes: i64, usable_bytes: i64) -> Disk {
-    Disk { path: "/data".to_owned(), is_offline: false, total_bytes, usable_bytes }
+    Disk { path: "/data".to_owned(), is_offline: false, total_bytes, usable_bytes, is_cordoned: false, topics: Vec::new() }
 }
 
 fn with_disks(disks: Known<Vec<Disk>>) -> Broker {
@@ -63,6 +64,7 @@ fn healthy() -> Facts {
         now_ms: NOW_MS,
         cluster_id: None,
         brokers: BTreeMap::from([1, 2, 3].map(|id| (id, with_disks(Ok(vec![disk(100, 50)]))))),
+        racks: BTreeMap::new(),
         unlisted_brokers: None,
         damage: Default::default(),
         services: Default::default(),
@@ -100,6 +102,7 @@ fn a_healthy_cluster_has_a_line_for_each_check() {
             "certificates     n/a      not checked, because this listener has no TLS",
             "transactions     ok       none hangs",
             "internal topics  ok       none exists yet",
+            "balance          ok       no move would make it much more even",
         ]
     );
 }
@@ -298,4 +301,45 @@ fn a_leader_that_tells_only_offsets_is_behind_with_more_than_three_segments() {
     };
     let facts = Facts { uploads: vec![upload(0, 300), upload(1, 400)], ..healthy() };
     assert_eq!(messages(&judge::cluster(&facts)), ["1 partition behind with uploads: t-1 (about 4.00 GiB)"]);
+}
+
+/// Returns a volume of 10 GiB, and `extra` bytes, with these partitions of `t`, each of 1 GiB.
+fn holding(extra: i64, partitions: std::ops::Range<i32>) -> Disk {
+    let stored = |partition_index| DescribeLogDirsPartition { partition_index, partition_size: GIB, ..Default::default() };
+    let topic = DescribeLogDirsTopic { name: "t".to_owned(), partitions: partitions.clone().map(stored).collect(), ..Default::default() };
+    Disk { topics: vec![topic], ..disk(10 * GIB + extra, (10 - partitions.len() as i64) * GIB) }
+}
+
+#[test]
+fn skew_is_a_warning_that_never_becomes_a_problem() {
+    let mut facts = healthy();
+    facts.topics = vec![topic("t", &[(ALL, ALL); 6])];
+    let mut report = judge::cluster(&facts);
+    assert_eq!(messages(&report), ["3 brokers far from the mean of 2 leaders: 1 (6), 2 (0), 3 (0)"]);
+    assert!(report.checks[7].findings[0].advice.contains("rebalance --leaders-only"));
+    report.count_warnings_as_problems();
+    assert_eq!((report.status(), report.obstacle()), (Status::Warning, None));
+
+    facts.topics = vec![topic("t", &[(&[1, 2], &[1, 2]), (&[2, 3], &[2, 3]), (&[3, 1], &[3, 1])])];
+    facts.racks = [(1, "a"), (2, "a"), (3, "b")].map(|(id, rack)| (id, rack.to_owned())).into();
+    assert_eq!(messages(&judge::cluster(&facts)), ["1 partition unevenly spread over the racks: t-0"]);
+    facts.brokers.insert(3, Broker::Fenced);
+    assert_eq!(judge::cluster(&facts).checks[7].status(), Status::NotApplicable);
+}
+
+#[test]
+fn bytes_and_directories_are_skewed_only_if_a_move_would_help() {
+    let mut facts = healthy();
+    let on_first: (&[i32], &[i32]) = (&[1], &[1]);
+    facts.topics = vec![topic("t", &[on_first])];
+    facts.brokers.extend([1, 2, 3].map(|id| (id, with_disks(Ok(vec![holding(0, 0..i32::from(id == 1))])))));
+    assert_eq!(judge::cluster(&facts).status(), Status::Ok);
+    facts.topics = vec![topic("t", &[on_first; 6])];
+    facts.brokers.insert(1, with_disks(Ok(vec![holding(0, 0..6)])));
+    assert_eq!(kinds(&judge::cluster(&facts)), ["leaderSkew", "byteSkew"]);
+
+    facts.brokers.retain(|id, _| *id == 1);
+    assert_eq!(judge::cluster(&facts).checks.len(), 7, "one directory has nothing to balance");
+    facts.brokers.insert(1, with_disks(Ok(vec![holding(0, 0..6), holding(1, 0..0)])));
+    assert_eq!(messages(&judge::cluster(&facts)), ["1 broker with a directory that fills beside an emptier one: 1"]);
 }

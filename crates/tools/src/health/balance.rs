@@ -1,0 +1,134 @@
+//! Says where a cluster is uneven. It asks the planner of `ottla cluster rebalance`, so it warns only
+//! of what a move would mend.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use indicatif::HumanBytes;
+use ottla_balance::{Cluster, Directory, Measure, Name, Partition, Plan, Reason, Scope, Stored};
+
+use super::facts::{Broker, Disk, Facts};
+use super::report::{BALANCE, Check, Items, Status};
+use crate::moves::disks::counted_size;
+
+const REBALANCE: &str = "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
+const LEADERS_ONLY: &str = "run 'ottla cluster rebalance --leaders-only', which copies nothing";
+
+/// Returns `None` for one broker with one directory, which has nothing to balance.
+pub(super) fn judge(facts: &Facts) -> Option<Check> {
+    let has_directories = |broker: &Broker| matches!(broker, Broker::Running { disks: Ok(disks), .. } if disks.len() > 1);
+    if facts.brokers.len() < 2 && !facts.brokers.values().any(has_directories) {
+        return None;
+    }
+    let mut check = Check::new(BALANCE);
+    if let Some(reason) = unsettled(facts) {
+        return Some(Check { applies: false, summary: format!("not checked while {reason}"), ..check });
+    }
+    // Other checks have these gaps too, so they do not change the exit code.
+    check.skip(facts.unlisted_topics.as_ref());
+    for broker in facts.brokers.values() {
+        if let Broker::Running { disks: Err(gap), .. } = broker {
+            check.skip(Some(gap));
+        }
+    }
+    if check.gaps.is_empty() {
+        add_findings(&mut check, &ottla_balance::plan(&cluster(facts), &Scope::of_skew()));
+    }
+    check.summary = "no move would make it much more even".to_owned();
+    Some(check)
+}
+
+/// Returns why the load of this moment says nothing. Other checks tell of these things.
+fn unsettled(facts: &Facts) -> Option<&'static str> {
+    let disks = facts.brokers.values().filter_map(|it| if let Broker::Running { disks, .. } = it { disks.as_ref().ok() } else { None });
+    let is_shifting = disks.flatten().flat_map(|disk| &disk.topics).flat_map(|topic| &topic.partitions).any(|it| it.is_future_key);
+    if facts.partitions().any(|(_, partition)| partition.replica_nodes.iter().any(|id| !facts.answers(*id))) {
+        Some("a broker is down")
+    } else if is_shifting || facts.adding.as_ref().is_ok_and(|adding| !adding.is_empty()) {
+        Some("partitions are being moved")
+    } else {
+        facts.partitions().any(|(_, it)| facts.in_sync(it).count() < it.replica_nodes.len()).then_some("replicas are out of sync")
+    }
+}
+
+/// The partitions lack their `min.insync.replicas`, so that a skew shows even if that must be lowered
+/// for the move. `rebalance` then says so.
+fn cluster(facts: &Facts) -> Cluster {
+    let mut partitions = Vec::new();
+    for topic in &facts.topics {
+        let name: Arc<str> = topic.name.as_str().into();
+        partitions.extend(topic.partitions.iter().map(|it| Partition {
+            name: Name { topic: Arc::clone(&name), partition: it.partition_index },
+            replicas: it.replica_nodes.clone(),
+            leader: Some(it.leader_id).filter(|id| *id >= 0),
+            isr: it.isr_nodes.clone(),
+            ..Partition::default()
+        }));
+    }
+    let mut cluster = Cluster::new(partitions);
+    for (id, broker) in &facts.brokers {
+        let Broker::Running { disks: Ok(disks), .. } = broker else { continue };
+        let directories = Some(disks.iter().map(|disk| directory(&cluster, disk)).collect());
+        cluster.add(*id, ottla_balance::Broker { rack: facts.racks.get(id).cloned(), is_running: true, directories });
+    }
+    cluster
+}
+
+fn directory(cluster: &Cluster, disk: &Disk) -> Directory {
+    let mut replicas = Vec::new();
+    for (topic, it) in disk.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
+        let stored = |partition| Stored { partition, size: counted_size(it.partition_size), is_future: false };
+        replicas.extend(cluster.position(&topic.name, it.partition_index).map(stored));
+    }
+    let space = u64::try_from(disk.total_bytes).ok().zip(u64::try_from(disk.usable_bytes).ok());
+    Directory { path: disk.path.clone(), space, is_offline: disk.is_offline, is_cordoned: disk.is_cordoned, replicas }
+}
+
+fn add_findings(check: &mut Check, plan: &Plan) {
+    let (mut racks, mut full, mut lopsided) = (Items::of("partition"), BTreeSet::new(), BTreeSet::new());
+    for one in &plan.moves {
+        match one.reason {
+            Reason::Racks => racks.add(format_args!("{}", one.name)),
+            Reason::VolumeFull(id) => _ = full.insert(id),
+            Reason::Skew(Measure::Directories) => lopsided.extend(one.copies.iter().map(|it| it.broker)),
+            _ => {}
+        }
+    }
+    check.list(Status::Warning, "rackSkew", racks, "unevenly spread over the racks", REBALANCE);
+    let copies_nothing = plan.moves.iter().all(|it| it.copies.is_empty());
+    for (measure, kind) in [(Measure::Leaders, "leaderSkew"), (Measure::Bytes, "byteSkew"), (Measure::Replicas, "replicaSkew")] {
+        // Uneven bytes mostly come with uneven replicas, and the next step is the same.
+        if measure == Measure::Replicas && check.findings.iter().any(|it| it.kind == "byteSkew") {
+            continue;
+        }
+        let ((mean, brokers), mut items) = (plan.skewed(measure), Items::of("broker"));
+        for share in brokers {
+            let [load, _] = share.load(measure);
+            items.add(format_args!(
+                "{} ({})",
+                share.broker,
+                if measure == Measure::Bytes { HumanBytes(load).to_string() } else { load.to_string() }
+            ));
+        }
+        let mean = if measure == Measure::Bytes {
+            HumanBytes(mean as u64).to_string()
+        } else {
+            format!("{} {measure}", (mean * 10.0).round() / 10.0)
+        };
+        check.list(
+            Status::Warning,
+            kind,
+            items,
+            &format!("far from the mean of {mean}"),
+            if copies_nothing { LEADERS_ONLY } else { REBALANCE },
+        );
+    }
+    for (kind, brokers, state) in [
+        ("volumeSkew", full, "with a volume over 80 % full while others have room"),
+        ("directorySkew", lopsided, "with a directory that fills beside an emptier one"),
+    ] {
+        let mut items = Items::of("broker");
+        brokers.into_iter().for_each(|id| items.add(format_args!("{id}")));
+        check.list(Status::Warning, kind, items, state, REBALANCE);
+    }
+}

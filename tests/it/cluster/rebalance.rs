@@ -1,0 +1,70 @@
+//! `ottla cluster rebalance`, and the check `balance` of `ottla health`. The crate `balance` tests the
+//! plans and the guards against a model.
+
+use serde_json::{Value, json};
+
+use super::Cluster;
+use super::moves::{Running, done, fill, refused};
+use super::placement::{ask, create, eventually};
+
+/// Returns the kinds of the findings of `balance` in a report of `ottla health`.
+fn skews(report: &str) -> Vec<String> {
+    let report: Value = serde_json::from_str(report).expect("JSON");
+    let check = report["checks"].as_array().and_then(|checks| checks.last()).filter(|check| check["name"] == "balance");
+    let check = check.unwrap_or_else(|| panic!("{report}"));
+    let kinds = check["findings"].as_array().expect("findings").iter().map(|it| it["kind"].as_str().expect("a kind").to_owned());
+    kinds.chain((check["status"] != "warning").then(|| check["status"].as_str().expect("a status").to_owned())).collect()
+}
+
+fn throttles(said: &str) -> Vec<&str> {
+    said.split_whitespace().filter(|word| word.contains("throttled") && !word.contains("CONFIG:")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_skew_is_seen_and_evened_out_across_an_interruption() {
+    let cluster = Cluster::start();
+    create(&cluster, "large", "1:2,1:2,1:2");
+    fill(&cluster, "large", 3).await;
+    eventually(&cluster, "ottla health --output json", |said| skews(said) == ["leaderSkew", "byteSkew"]);
+    // These throttles are the operator's.
+    done(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
+    done(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
+
+    let shown: Value = serde_json::from_str(&done(&cluster, "ottla cluster rebalance --dry-run --output json")).expect("JSON");
+    let copies = shown["plan"]["moves"].as_array().expect("moves").iter().filter(|it| it["bytes"] != 0);
+    assert_eq!(copies.map(|it| &it["reason"]).collect::<Vec<_>>(), ["bytes"; 2], "{shown}");
+    assert!(!done(&cluster, "ottla cluster rebalance --dry-run --leaders-only").contains("even out bytes"));
+    refused(&cluster, "ottla cluster rebalance", "add --yes");
+
+    let mut first = Running::start(&cluster, "rebalance --throttle 1k --yes");
+    first.says(": 0 of ");
+    drop(first);
+    assert!(done(&cluster, "kafka-reassign-partitions --list").contains("adding: 3"));
+    eventually(&cluster, "kafka-configs --describe --broker 3", |said| throttles(said) == ["follower.replication.throttled.rate=1024"]);
+    let result: Value = serde_json::from_str(&done(&cluster, "ottla cluster rebalance --throttle 1g --yes --output json")).expect("JSON");
+    assert_eq!((&result["plan"]["moves"][0]["reason"], &result["givenUp"]), (&json!("resumed"), &json!([])), "{result}");
+
+    eventually(&cluster, "kafka-configs --describe --topic large", |said| {
+        throttles(said) == ["follower.replication.throttled.replicas=0:9"]
+    });
+    eventually(&cluster, "kafka-configs --describe --broker 1 --broker 2 --broker 3", |said| {
+        throttles(said) == ["leader.replication.throttled.rate=1073741824"]
+    });
+    assert_eq!(done(&cluster, "ottla cluster rebalance"), "The cluster is balanced.\n");
+    assert_eq!(skews(&ask(&cluster, "ottla health --output json").1), ["ok"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_broker_is_healed_unasked_and_the_rest_is_named() {
+    let mut cluster = Cluster::start();
+    create(&cluster, "all", "1:2:3");
+    create(&cluster, "two", "3:1");
+    let mut running = Running::start(&cluster, "rebalance --continuous --heal-after 1s --yes");
+    running.says("watching the cluster");
+    cluster.take(3).kill();
+    eventually(&cluster, "kafka-topics --describe --topic two", |said| {
+        (said.contains("Replicas: 2,1\t") || said.contains("Replicas: 1,2\t")) && !said.contains("throttled")
+    });
+    let said = ask(&cluster, "ottla cluster rebalance --dry-run");
+    assert!(said.1.contains("its replicas are not replaced, because no other broker can take a replica (all-0); add a broker"), "{said:?}");
+}
