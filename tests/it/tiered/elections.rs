@@ -265,6 +265,7 @@ fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
 #[test]
 fn a_paused_empty_leader_that_is_elected_again_continues_after_the_store() {
     let mut tiered = Tiered::start(3, &[DELAY, "broker.session.timeout.ms=6000"]);
+    tiered.fill("first", "1");
     tiered.create("t", "3:2", &[UNCLEAN]);
     assert_eq!(offsets(&tiered, "t"), (0, 0));
     tiered.node(3).signal(Signal::STOP);
@@ -296,6 +297,8 @@ fn a_replica_that_has_released_all_its_records_continues_after_the_store() {
 #[test]
 fn a_restart_of_an_emptied_log_does_not_bring_a_lost_history_back() {
     let mut tiered = Tiered::start(3, &[DELAY]);
+    // The first upload makes a topic that needs all brokers.
+    tiered.fill("first", "1");
     tiered.create("t", "2:3", &[UNCLEAN, KEEPS_ALL]);
     tiered.produce("t", 0..3);
     stop(&mut tiered, 3);

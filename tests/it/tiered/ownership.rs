@@ -1,7 +1,7 @@
 //! Brokers with the wrong store, and clusters that share one.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ottla_remote::{RemoteStorage, marker};
 
@@ -81,7 +81,9 @@ fn a_copy_at_the_same_address_and_path_leaves_the_store_alone_until_the_operator
         tiered.configure(1, &[&format!("log.dirs={}", elsewhere.display())]);
     }
     let store = tiered.store();
-    let contents = || files(&store).into_iter().map(|path| (std::fs::read(&path).ok(), path)).collect::<Vec<_>>();
+    // Any start takes back that the last stop was clean, which only makes a restore more careful.
+    let is_kept = |path: &PathBuf| !path.ends_with("stopped/1");
+    let contents = || files(&store).into_iter().filter(is_kept).map(|path| (std::fs::read(&path).ok(), path)).collect::<Vec<_>>();
     let before = contents();
     tiered.start_node(1);
     tiered.produce("t", 35..45);

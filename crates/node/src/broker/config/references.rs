@@ -53,9 +53,6 @@ pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &Br
     let mut confined = own.clone();
     confined.extend(named.into_iter().map(|(name, provider)| (name, within_limits(provider, &own))));
     for (name, text) in configs.iter().filter(|(name, text)| stored.get(*name) != Some(*text) && has_reference(name, text, &confined)) {
-        if name == "log.remote.storage.enable" {
-            return Err(refusal(name, "must be true or false, because the controller does not resolve its reference"));
-        }
         check_number(name, text, node)?;
         if look_up(name, text, &confined)?.is_none() {
             return Err(refusal(name, "has a reference that its provider cannot resolve within the limits in the node's properties"));

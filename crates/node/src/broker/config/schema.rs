@@ -127,11 +127,7 @@ impl ConfigSchema for NodeConfigSchema {
     }
 
     fn effective_topic_value(&self, name: &str, topic: &Properties, broker: &Properties, cluster: &Properties) -> Option<String> {
-        let definition = config::topic().get(name)?;
-        let text = self.resolve(definition, topic, broker, cluster).0?;
-        // Differs: Kafka's controller takes a reference for an invalid value, and then keeps no ELR.
-        let resolved = definition.synonym.filter(|_| text.contains("${")).and_then(|name| self.config.applied_value(name, &text));
-        Some(resolved.unwrap_or(text))
+        self.resolve(config::topic().get(name)?, topic, broker, cluster).0
     }
 
     fn effective_topic_configs(&self, topic: &Properties, broker: &Properties, cluster: &Properties) -> Vec<EffectiveConfig> {
