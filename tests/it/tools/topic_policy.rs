@@ -238,3 +238,9 @@ async fn enabling_elr_cannot_take_a_topic_below_the_rule() {
     let described = done(at(&broker, "kafka-configs|--describe|--topic|old|--all")).await;
     assert!(described.contains(" min.insync.replicas=2 "), "{described}");
 }
+
+#[tokio::test]
+async fn the_minimum_for_eligible_leaders_cannot_come_from_a_provider() {
+    let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "2"));
+    refused(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|min.insync.replicas=${env:KEEP}"), "plain value").await;
+}

@@ -11,6 +11,11 @@ pub struct ApiError {
 }
 
 impl ApiError {
+    /// Adds a sentence with the next step.
+    pub(super) fn with_advice(self, advice: &str) -> ApiError {
+        ApiError::new(self.code, format!("{} {advice}", self.message.unwrap_or_default()))
+    }
+
     pub fn new(code: ErrorCode, message: impl Into<String>) -> ApiError {
         ApiError { code, message: Some(message.into()) }
     }

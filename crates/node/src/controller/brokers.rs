@@ -15,7 +15,7 @@ use ottla_remote::backup::plan::awaits_restore;
 use ottla_wire::internal::Collect;
 
 use super::api_error::ApiError;
-use super::config_names::MIN_ISR;
+use super::config_names::{MIN_ISR, UNCLEAN_ELECTION};
 use super::operation::EndedBroker;
 use super::partition_change::{Election, PartitionChange};
 use super::sessions::{BrokerState, Pace};
@@ -26,9 +26,6 @@ use crate::metadata::image::{PartitionRegistration, TopicImage, directory};
 use crate::metadata::record::VersionedRecord;
 use crate::protocol::error_code::{ErrorCode, LaterErrorCode};
 use crate::protocol::messages::*;
-
-/// `unclean.leader.election.enable`.
-const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
 /// The number of partitions that a stopping broker hands over in one step.
 const HANDOVER_STEP: usize = 250;

@@ -8,7 +8,7 @@ use ottla_remote::records::is_own_topic;
 
 use super::Controller;
 use super::api_error::ApiError;
-use super::config_names::{CLEANUP_POLICY, MIN_ISR, TIERED};
+use super::config_names::{CLEANUP_POLICY, MIN_ISR, TIERED, is_reference};
 use super::config_source::DEFAULT;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
@@ -97,8 +97,8 @@ impl Controller {
         }
     }
 
-    /// Checks a reassignment, because the brokers that it adds may have lower defaults.
-    pub(super) fn check_policy_of_move(&self, topic: &str, current: &[i32], wanted: &[i32]) -> Result<(), ApiError> {
+    /// Checks the brokers of a reassignment or of new partitions, which may have lower defaults.
+    pub(super) fn check_policy_of_brokers(&self, topic: &str, current: &[i32], wanted: &[i32]) -> Result<(), ApiError> {
         if !self.topic_policy.has_rules_for_configs() {
             return Ok(());
         }
@@ -107,10 +107,8 @@ impl Controller {
             let after = self.configs_of(&ConfigResource::broker(id));
             for before in current.iter().map(|&id| self.configs_of(&ConfigResource::broker(id))).filter(|before| *before != after) {
                 for (config, risk) in self.risks([own, before, cluster], [own, after, cluster]) {
-                    self.check_risk(topic, &config, &risk).map_err(|refusal| {
-                        let advice = format!("Broker {id} has that default; set {config} on the topic before you move it.");
-                        ApiError::new(refusal.code, format!("{} {advice}", refusal.message.unwrap_or_default()))
-                    })?;
+                    let advice = format!("Broker {id} has that default; set {config} on the topic first.");
+                    self.check_risk(topic, &config, &risk).map_err(|refusal| refusal.with_advice(&advice))?;
                 }
             }
         }
@@ -178,7 +176,7 @@ impl Controller {
         let (keeps_all, keeps_less) = match name {
             CLEANUP_POLICY => (new.is_empty(), new.split(',').map(str::trim).any(is_added)),
             // Retention would count from the producers' timestamps, which may be old.
-            TIMESTAMP_TYPE => (new == "LogAppendTime", new != "LogAppendTime" && old != "CreateTime"),
+            TIMESTAMP_TYPE => (new == "LogAppendTime", new != "LogAppendTime" && (old == "LogAppendTime" || is_reference(old))),
             _ => (limit(new) == Some(u64::MAX), limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX)),
         };
         if is_unknown(after) || (is_unknown(before) && !keeps_all) {

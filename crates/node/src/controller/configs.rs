@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_wire::internal::{Collect, validation_configs};
 
 use super::api_error::{ApiError, error_of};
-use super::config_names::MIN_ISR;
+use super::config_names::{MIN_ISR, TIERS_NEW_TOPICS, is_reference};
 use super::config_policy::{Accepted, broker_id};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 use crate::common::topic_name;
@@ -229,6 +229,14 @@ impl Controller {
                 if record.value.is_none() {
                     return invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.");
                 }
+            }
+            // Differs: Kafka takes such a minimum for 1, and so keeps no eligible leader replicas.
+            if (record.name == TIERS_NEW_TOPICS || (record.name == MIN_ISR && self.elr_enabled()))
+                && resource.type_ == ConfigResourceType::Broker
+                && record.value.as_ref().is_some_and(|value| is_reference(value) && existing.get(&record.name) != Some(value))
+            {
+                let text = format!("{} needs a plain value, because the controller resolves no reference.", record.name);
+                return Err(ApiError::new(ErrorCode::InvalidConfig, text));
             }
             if record.name == CORDONED_LOG_DIRS
                 && resource.type_ == ConfigResourceType::Broker

@@ -91,7 +91,8 @@ impl Controller {
             for record in &safe {
                 let MetadataRecord::Config(config) = &record.record else { continue };
                 let resource = ConfigResource { type_: ConfigResourceType::Broker, name: config.resource_name.clone() };
-                self.accept_by_policy(&resource, std::slice::from_ref(record), &mut accepted)?;
+                self.accept_by_policy(&resource, std::slice::from_ref(record), &mut accepted)
+                    .map_err(|refusal| refusal.with_advice("Set min.insync.replicas for all brokers first."))?;
             }
             safe.append(&mut records);
             return Ok(safe);

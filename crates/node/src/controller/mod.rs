@@ -16,7 +16,7 @@ pub mod activation;
 pub mod alter_partition;
 pub mod api_error;
 pub mod brokers;
-mod config_names;
+pub(crate) mod config_names;
 mod config_policy;
 pub(crate) mod config_source;
 pub mod configs;

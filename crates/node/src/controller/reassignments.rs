@@ -124,7 +124,7 @@ impl Controller {
         if replicas.len() < current {
             self.topic_policy.check_replicas(topic, replicas.len())?;
         }
-        self.check_policy_of_move(topic, &partition.replicas, replicas)?;
+        self.check_policy_of_brokers(topic, &partition.replicas, replicas)?;
         let sorted = |mut ids: Vec<i32>| {
             ids.sort_unstable();
             ids

@@ -13,6 +13,7 @@ use ottla_remote::records::is_own_topic;
 use tracing::warn;
 
 use super::api_error::ApiError;
+use super::config_names::TIERS_NEW_TOPICS;
 use crate::common::pattern::Pattern;
 use crate::common::topic_name;
 use crate::metadata::config::ConfigError;
@@ -24,7 +25,6 @@ const MIN_ISR: &str = "topic.policy.min.insync.replicas";
 const MAX_PARTITIONS: &str = "topic.policy.max.partitions";
 const NAME: &str = "topic.policy.name.pattern";
 const EXEMPT: &str = "topic.policy.exempt.pattern";
-const TIERS_NEW_TOPICS: &str = "log.remote.storage.enable";
 const PROTECTED: &str = "topic.policy.protected.pattern";
 pub(crate) const NAMES: [&str; 6] = [MIN_REPLICAS, MIN_ISR, MAX_PARTITIONS, NAME, EXEMPT, PROTECTED];
 

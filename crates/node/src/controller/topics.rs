@@ -415,11 +415,12 @@ impl Controller {
             return Err(ApiError::bare(ErrorCode::UnknownServerError));
         };
         let replication_factor = first.replicas.len();
-        let mut records = Vec::with_capacity(additional);
+        let (mut records, mut brokers) = (Vec::with_capacity(additional), BTreeSet::<i32>::new());
         if let Some(assignments) = &wanted.assignments {
             for (assignment, index) in assignments.iter().zip(current..) {
                 self.validate_assignment(&assignment.broker_ids, Some(replication_factor))?;
                 let partition = self.assigned_partition(index, &assignment.broker_ids)?;
+                brokers.extend(&partition.replicas);
                 records.push(self.partition_record(topic.id, index, &partition));
             }
         } else {
@@ -432,9 +433,13 @@ impl Controller {
                          controlled shutdown."
                     )));
                 };
+                brokers.extend(&partition.replicas);
                 records.push(self.partition_record(topic.id, index, &partition));
             }
         }
+        let mut present = BTreeSet::<i32>::new();
+        topic.partitions.values().for_each(|partition| present.extend(&partition.replicas));
+        self.check_policy_of_brokers(&wanted.name, &Vec::from_iter(present), &Vec::from_iter(brokers))?;
         Ok(records)
     }
 

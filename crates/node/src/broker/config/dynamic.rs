@@ -21,6 +21,7 @@ use super::references::{self, resolved};
 use super::{BrokerConfig, Endpoint, stand_ins};
 use crate::broker::access::settings::OF_AUTHORIZER;
 use crate::common::properties::BEYOND_KAFKA;
+use crate::controller::config_names::{READ_BY_CONTROLLER, is_reference};
 use crate::controller::validation_backup;
 use crate::metadata::config::{self, ConfigError, UpdateMode, synonyms};
 use crate::metadata::delta::MetadataDelta;
@@ -37,7 +38,7 @@ const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connec
 const LISTENER_PREFIXES: [&str; 5] = ["listener", "advertised.listeners", "ssl.", "sasl.", "principal."];
 
 const TIMESTAMP_TYPE: &str = "log.message.timestamp.type";
-const REFUSES_RECORDS: &str = "; topics without a message.timestamp.type of their own refuse records until it is corrected";
+const REFUSES_RECORDS: &str = "; topics without a message.timestamp.type of their own refuse records until it is set again";
 
 /// Thread counts that one change may at most double or halve.
 const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
@@ -106,6 +107,7 @@ pub struct DynamicConfig {
     mentioned: Mutex<BTreeSet<String>>,
     last_update: Mutex<LastUpdate>,
     lacks_timestamp_type: AtomicBool,
+    has_lacked_timestamp_type: AtomicBool,
     /// The wrapper keeps this public type unwind safe.
     reconfigurable: OnceLock<AssertUnwindSafe<Arc<dyn Reconfigurable>>>,
 }
@@ -121,6 +123,7 @@ impl DynamicConfig {
             mentioned: Mutex::default(),
             last_update: Mutex::default(),
             lacks_timestamp_type: AtomicBool::new(false),
+            has_lacked_timestamp_type: AtomicBool::new(false),
             reconfigurable: OnceLock::new(),
         }
     }
@@ -152,18 +155,18 @@ impl DynamicConfig {
         Arc::clone(&self.snapshot.borrow())
     }
 
-    /// Returns what this node has made of a dynamic config, if it has applied that `text`.
-    pub(super) fn applied_value(&self, name: &str, text: &str) -> Option<String> {
-        let snapshot = self.snapshot();
-        snapshot.broker.get(name).or(snapshot.defaults.get(name)).filter(|applied| *applied == text)?;
-        snapshot.current.originals().get(name).cloned()
+    /// Returns false if this node has always known the default timestamp type.
+    pub(crate) fn has_lacked_timestamp_type(&self) -> bool {
+        self.has_lacked_timestamp_type.load(Ordering::Relaxed)
     }
 
-    /// Returns whether `topic` inherits a timestamp type that this node cannot resolve. No guess is
-    /// safe: `CreateTime` lets old timestamps expire at once, and `LogAppendTime` replaces them.
-    pub(crate) fn lacks_timestamp_type(&self, image: &MetadataImage, topic: &str) -> bool {
-        self.lacks_timestamp_type.load(Ordering::Relaxed)
-            && image.configs.value(&ConfigResource::topic(topic), "message.timestamp.type").is_none()
+    /// Returns whether a log of `topic` with these configs has its true timestamp type. No guess is safe:
+    /// `CreateTime` lets old timestamps expire at once, and `LogAppendTime` replaces them.
+    pub(crate) fn is_timestamp_type_right(&self, image: &MetadataImage, topic: &str, of_log: &LogConfig) -> bool {
+        let is_own = image.configs.value(&ConfigResource::topic(topic), "message.timestamp.type").is_some();
+        // A log gets its new configs a moment after the node.
+        (is_own || !self.lacks_timestamp_type.load(Ordering::Acquire))
+            && of_log.message_timestamp_type == self.log_config(image, topic).message_timestamp_type
     }
 
     /// Returns the configs of `topic`: those that `image` sets on it, and the current ones of this
@@ -203,13 +206,14 @@ impl DynamicConfig {
             tracing::error!("{error}");
         }
         last.logged = errors;
+        self.has_lacked_timestamp_type.fetch_or(lacks_timestamp_type, Ordering::Relaxed);
         if layers == last.applied {
-            self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Relaxed);
+            self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Release);
             return false;
         }
         let [defaults, broker] = texts(&layers);
         self.snapshot.send_replace(Arc::new(Snapshot { defaults, broker, current }));
-        self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Relaxed);
+        self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Release);
         last.applied = layers;
         true
     }
@@ -228,6 +232,7 @@ impl DynamicConfig {
                     Some(entry) if !refresh => Ok(entry.value.clone()),
                     _ => applicable(name, text, set, per_broker, &self.static_config),
                 };
+                let decides_timestamps = name == TIMESTAMP_TYPE && (value.is_ok() || is_reference(text));
                 let entry = match value {
                     Ok(value) => Some(Entry { text: text.clone(), value }),
                     Err(error) if known.is_some() => {
@@ -236,12 +241,12 @@ impl DynamicConfig {
                     }
                     Err(error) => {
                         let stand_in = stand_ins::of_broker_config(name);
-                        let remark = if name == TIMESTAMP_TYPE { REFUSES_RECORDS.to_owned() } else { stand_ins::remark(stand_in) };
+                        let remark = if decides_timestamps { REFUSES_RECORDS.to_owned() } else { stand_ins::remark(stand_in) };
                         reading.errors.insert(format!("a dynamic broker config is ignored: {name} of {scope}: {error}{remark}"));
                         stand_in.map(Entry::literal)
                     }
                 };
-                if name == TIMESTAMP_TYPE {
+                if decides_timestamps {
                     reading.lacks_timestamp_type = entry.is_none();
                 }
                 reading.layers[at].extend(entry.map(|entry| (name.clone(), entry)));
@@ -437,6 +442,9 @@ impl DynamicConfig {
         let said = match definition {
             Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => {
                 Some(format!("{name}={text} is invalid and is ignored{}", stand_ins::remark(stand_ins::of_topic_config(name))))
+            }
+            Some(_) if READ_BY_CONTROLLER.contains(&name) && is_reference(text) => {
+                Some(format!("{name} has no effect on the controller, which resolves no reference; set it to a plain value"))
             }
             Some(definition) => definition.no_effect(text).map(|reason| format!("{name}={text} has no effect: {reason}")),
             None if super::is_known(name) => None,

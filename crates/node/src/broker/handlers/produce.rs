@@ -290,9 +290,6 @@ async fn append_topic(shared: &Shared<'_>, topic: TopicProduceData, topic_at: us
     {
         refusal = refusal.or(Some(ErrorCode::InvalidTopicException));
     }
-    if broker.dynamic_config.lacks_timestamp_type(image, &response.name) {
-        refusal = refusal.or(Some(ErrorCode::KafkaStorageError));
-    }
     let counters = is_counted.then(|| broker.metrics.topics.of(&response.name));
     for data in topic.partition_data {
         let index = data.index;
@@ -341,6 +338,13 @@ async fn append_partition(
     let partition = broker.replicas.partition(topic, data.index)?;
     if topic_id.is_some_and(|id| id != partition.topic_id()) {
         return Err(ErrorCode::UnknownTopicId.into());
+    }
+    let configs = &broker.dynamic_config;
+    if configs.has_lacked_timestamp_type()
+        && !is_own_topic(topic)
+        && partition.log().is_ok_and(|log| !configs.is_timestamp_type_right(shared.image, topic, &log.config()))
+    {
+        return Err(ErrorCode::KafkaStorageError.into());
     }
     let records = match data.records {
         Some(Records::Bytes(bytes)) => bytes,

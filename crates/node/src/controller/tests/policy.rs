@@ -4,6 +4,7 @@ use super::*;
 use crate::controller::configs::config_record;
 use crate::protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use crate::protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 
 const REFUSED: ErrorCode = ErrorCode::PolicyViolation;
 
@@ -171,6 +172,9 @@ fn a_protected_topic_moves_only_to_brokers_that_keep_as_much() {
     restart_with(&mut cluster, &[("topic.policy.protected.pattern", "a"), ("retention.ms", "5")]);
     assert_eq!(replace(&mut cluster, ConfigResource::broker(1), "retention.ms", "-1"), ErrorCode::None);
     assert_eq!(move_to(&mut cluster, "a", &[2]), REFUSED);
+    let topics = vec![CreatePartitionsTopic { name: "a".to_owned(), count: 5, assignments: None, ..Default::default() }];
+    let request = CreatePartitionsRequest { topics, ..Default::default() };
+    assert_eq!(cluster.run(|controller| controller.create_partitions(&request, &mut |_| true)).results[0].error_code, REFUSED.code());
     assert_eq!(replace(&mut cluster, ConfigResource::topic("a"), "retention.ms", "-1"), ErrorCode::None);
     assert_eq!(move_to(&mut cluster, "a", &[2]), ErrorCode::None);
 }
