@@ -127,6 +127,7 @@ pub struct Balancer {
     ended: BTreeMap<Name, (Vec<i32>, Duration)>,
     resting_until: BTreeMap<Name, Duration>,
     barred_until: BTreeMap<Name, Duration>,
+    refusing: BTreeSet<(Name, i32)>,
     told: BTreeSet<(Trouble, Cause)>,
 }
 
@@ -181,7 +182,9 @@ impl Balancer {
 
     /// Notes that a move of the last round could not begin.
     pub fn refused(&mut self, now: Duration, name: &Name) {
-        self.running.remove(name);
+        if let Some(running) = self.running.remove(name) {
+            self.refusing.extend(running.one.copies.iter().map(|copy| (name.clone(), copy.broker)));
+        }
         self.barred_until.insert(name.clone(), now + BACKOFF);
     }
 
@@ -196,6 +199,9 @@ impl Balancer {
     pub fn round(&mut self, now: Duration, cluster: &Cluster) -> Round {
         let mut round = Round::default();
         let losses = cluster.losses();
+        if losses.is_empty() {
+            self.refusing.clear();
+        }
         let has_too_many_down = cluster.has_too_many_down(&losses);
         // When the network is back, the brokers need time to return.
         self.due_at.retain(|loss, _| losses.contains(loss) && !has_too_many_down);
@@ -230,6 +236,7 @@ impl Balancer {
             due: self.due_at.iter().filter(|(_, at)| **at <= now).map(|(loss, _)| *loss).collect(),
             own: self.running.keys().chain(unsettled).cloned().collect(),
             resting: self.resting_until.keys().cloned().collect(),
+            refusing: self.refusing.clone(),
             barred: self.barred_until.keys().cloned().collect(),
             relieving: self.queue.iter().filter_map(|it| if let Reason::VolumeFull(id) = it.reason { Some(id) } else { None }).collect(),
             undeleted: self.undeleted.clone(),

@@ -29,6 +29,8 @@ pub struct Scope {
     pub(crate) resting: BTreeSet<Name>,
     /// Those whose last move has failed a moment ago.
     pub(crate) barred: BTreeSet<Name>,
+    /// The brokers to which the cluster has refused to move a partition. Others are tried first.
+    pub(crate) refusing: BTreeSet<(Name, i32)>,
     /// The brokers whose relief has begun, and goes on below the mark at which it would begin.
     pub(crate) relieving: BTreeSet<i32>,
     /// The bytes of replicas that have left, and that are not deleted yet, by broker and directory.

@@ -31,7 +31,7 @@ pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Left {
     for (at, from, reason) in lost {
         let wait =
             if layout.has_too_many_down { Some(Cause::TooManyDown) } else { (!scope.due.contains(&reason)).then_some(Cause::Waiting) };
-        match wait.or(layout.bars_healing(at)).map_or_else(|| replacement(layout, at, from), Err) {
+        match wait.or(layout.bars_healing(at)).map_or_else(|| replacement(layout, scope, at, from), Err) {
             Ok(volume) => {
                 layout.relocate(at, from, volume, reason);
                 layout.parts[at].out_of_sync -= 1;
@@ -44,7 +44,7 @@ pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Left {
 
 /// Returns the best volume for a replica that is needed. Two replicas in one rack, a full volume or a
 /// broker in doubt are all better than one replica too few.
-fn replacement(layout: &Layout<'_>, at: usize, from: usize) -> Result<usize, Cause> {
+fn replacement(layout: &Layout<'_>, scope: &Scope, at: usize, from: usize) -> Result<usize, Cause> {
     let partition = &layout.cluster.partitions[at];
     let may_take = |node: &usize| {
         let is_closed = matches!(layout.nodes[*node].obstacle, Some(Cause::Down(_) | Cause::Cordoned(_)));
@@ -56,7 +56,8 @@ fn replacement(layout: &Layout<'_>, at: usize, from: usize) -> Result<usize, Cau
         let roomy = layout.volume_for(at, node, FULL);
         let volume = roomy.or_else(|| layout.volume_for(at, node, BRIM))?;
         let crowd = layout.crowd(at, from, layout.nodes[node].rack);
-        Some((layout.nodes[node].obstacle.is_some(), roomy.is_none(), crowd, load(layout, at, node), volume))
+        let has_refused = scope.refusing.contains(&(partition.name.clone(), layout.nodes[node].id));
+        Some((has_refused, layout.nodes[node].obstacle.is_some(), roomy.is_none(), crowd, load(layout, at, node), volume))
     };
     candidates.filter_map(rank).min().map(|(.., volume)| volume).ok_or(Cause::NoRoom)
 }

@@ -327,3 +327,13 @@ fn a_refused_move_is_tried_again_after_a_pause() {
     balancer.refused(world.now, &name);
     assert_eq!(after(&mut world, &mut balancer, MINUTE).begin.len(), 1);
 }
+
+#[test]
+fn a_lost_replica_goes_elsewhere_after_a_refusal() {
+    let (mut world, mut balancer) = (World::of("----").with("t", 1, &[1, 2], 100), continuous());
+    world.stop(2);
+    let first = after(&mut world, &mut balancer, 15 * MINUTE).begin.remove(0);
+    world.cancel(&first.name);
+    balancer.refused(world.now, &first.name);
+    assert_ne!(after(&mut world, &mut balancer, MINUTE).begin[0].to, first.to);
+}

@@ -26,6 +26,7 @@ const ADDITIONS: &[(&str, &[&str])] = &[
     ("verifiable-consumer", &["close-timeout"]),
     ("console-consumer", &["remote*", "topic-id"]),
     ("check", &["remote*", "topic"]),
+    ("cluster", &["leaders-only", "continuous", "heal-after", "even-after"]),
 ];
 
 /// Keeps the oldest of these flags.

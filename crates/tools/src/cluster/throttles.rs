@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use tokio::time::Instant;
 
 use crate::brokers::{Registered, down};
 use crate::client::ClientError;
@@ -20,9 +21,13 @@ use crate::client::admin::{
 };
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::Failure;
+use crate::moves::start::PATIENCE;
 use crate::moves::summary::Move;
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
+
+/// The topics that take no throttle from `rebalance`, which goes on with the others.
+pub(super) type Refusals = BTreeMap<String, ClientError>;
 
 /// The names of the configs for one side of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -118,6 +123,8 @@ pub(super) struct Throttles {
     /// The values that the command has given each rate. A broker shows one for a moment after it was
     /// replaced or deleted.
     own_values: BTreeMap<(i32, Side), BTreeSet<String>>,
+    /// When a rate was deleted. Brokers show it a moment longer; after that the same value is a person's.
+    deleted_at: BTreeMap<(i32, Side), Instant>,
     /// The rates that have this run's value.
     written: BTreeSet<(i32, Side)>,
     /// The brokers of which the user knows that they are down with a rate.
@@ -162,6 +169,9 @@ impl Throttles {
 
     /// Finds out which of these rates somebody else has set, and says so once.
     async fn read_rates(&mut self, session: &mut Session, admin: &Admin, rates: BTreeSet<(i32, Side)>) -> Result<(), ClientError> {
+        for (key, _) in self.deleted_at.extract_if(.., |_, at| at.elapsed() > PATIENCE) {
+            self.own_values.remove(&key);
+        }
         let (marked, names) = (self.own_rates(), SIDES.map(|side| side.rate.to_owned()));
         let brokers: Vec<ConfigResource> = rates.iter().map(|(id, _)| *id).collect_set().into_iter().map(broker).collect();
         let described = admin.describe_configs(&brokers, Some(names.as_slice()), false, false).await;
@@ -216,7 +226,7 @@ impl Throttles {
         admin: &Admin,
         moves: &[Move],
         shifts: &[TopicPartitionReplica],
-    ) -> Result<(), ClientError> {
+    ) -> Result<Refusals, ClientError> {
         let (running, mut rates) = (Registered::of(admin).await?.running(), self.own_rates());
         rates.extend(throttled(moves, shifts).into_iter().map(|(_, id, side)| (id, side)));
         rates.retain(|(id, _)| running.contains(id));
@@ -226,8 +236,9 @@ impl Throttles {
 
     /// Limits the copies of these moves, and of the `shifts` between directories. A broker that is down
     /// cannot take a rate, and needs none.
-    pub(super) async fn set(&mut self, admin: &Admin, moves: &[Move], shifts: &[TopicPartitionReplica]) -> Result<(), ClientError> {
-        let Some(rate) = self.rate else { return Ok(()) };
+    pub(super) async fn set(&mut self, admin: &Admin, moves: &[Move], shifts: &[TopicPartitionReplica]) -> Result<Refusals, ClientError> {
+        let mut refusals = Refusals::new();
+        let Some(rate) = self.rate else { return Ok(refusals) };
         let running = Registered::of(admin).await?.running();
         let mut new = Lists::new();
         for (partition, id, side) in throttled(moves, shifts).into_iter().filter(|(_, id, _)| running.contains(id)) {
@@ -243,16 +254,24 @@ impl Throttles {
             change(&mut topics, ConfigResource::topic(&topic), list, AlterConfigOpType::Append, Some(value));
             self.own.entry((topic, list)).or_default().extend(entries);
         }
-        alter(admin, &topics).await?;
+        for (topic, result) in admin.incremental_alter_configs(&topics, false).await {
+            let Some(error) = result.err().filter(|error| !error.is(ErrorCode::UnknownTopicOrPartition)) else { continue };
+            if self.owner != OF_REBALANCING || !(error.is(ErrorCode::TopicAuthorizationFailed) || error.is(ErrorCode::PolicyViolation)) {
+                return Err(error);
+            }
+            self.own.retain(|(name, _), _| *name != topic.name);
+            refusals.insert(topic.name, error);
+        }
         let (mut brokers, mut rates) = (Changes::new(), self.own_rates());
         rates.retain(|key| running.contains(&key.0) && !self.foreign_rates.contains(key) && !self.written.contains(key));
         for &(id, side) in &rates {
             change(&mut brokers, broker(id), side.rate, AlterConfigOpType::Set, Some(rate.to_string()));
+            self.deleted_at.remove(&(id, side));
             self.own_values.entry((id, side)).or_default().insert(rate.to_string());
         }
         alter(admin, &brokers).await?;
         self.written.append(&mut rates);
-        Ok(())
+        Ok(refusals)
     }
 
     /// Removes the command's throttles. The marks of a broker that is down stay for the next run,
@@ -299,6 +318,7 @@ impl Throttles {
         }
         self.written.retain(|rate| !rates.contains(rate));
         alter(admin, &brokers).await?;
+        self.deleted_at.extend(rates.iter().map(|rate| (*rate, Instant::now())));
         for id in waiting.iter().map(|(id, _)| *id).filter(|id| self.told_down.insert(*id)) {
             // Only a broker itself takes a change of its configs.
             session.warn(down(id).advise(if leaving.contains(&id) {

@@ -50,6 +50,8 @@ pub(super) struct Rounds {
     /// Whether the rates of an earlier run have got this run's value.
     has_set_rates: bool,
     do_others_move: bool,
+    /// Whether the last round has released the throttles of all moves, also of those that were refused.
+    is_released: bool,
     /// The time of the last round.
     looked_at: Duration,
     pub(super) done: usize,
@@ -79,6 +81,7 @@ impl Rounds {
             is_logging: false,
             has_set_rates: false,
             do_others_move: false,
+            is_released: false,
             looked_at: Duration::ZERO,
             done: 0,
             failed: 0,
@@ -106,7 +109,7 @@ impl Rounds {
                 if !std::mem::replace(&mut has_told, true) {
                     session.warn("waiting up to 2 minutes for the brokers to delete the old replicas");
                 }
-            } else if self.balancer.is_idle() {
+            } else if self.balancer.is_idle() && self.is_released {
                 if self.do_others_move && !self.throttles.is_empty() {
                     session.warn("the throttled rates stay, because somebody else moves partitions; run this command again after that");
                 }
@@ -186,6 +189,7 @@ impl Rounds {
         }
         self.show_progress(session);
         self.throttles.release(session, admin, &moving, do_others_move).await?;
+        self.is_released = moving.is_empty();
         Ok(pause)
     }
 
@@ -198,21 +202,32 @@ impl Rounds {
             directories.extend(copy.directory.clone().map(|path| (replica(one, copy.broker), path)));
             shifts.extend(one.from.contains(&copy.broker).then(|| replica(one, copy.broker)));
         }
+        let mut refusals: BTreeMap<TopicPartition, ClientError> = BTreeMap::new();
         if moves.iter().any(|it| !it.copies.is_empty()) || (!self.has_set_rates && self.balancer.running().next().is_some()) {
-            if let Err(error) = self.throttles.set_checked(session, admin, &reassigned, &shifts).await {
-                moves.iter().for_each(|it| self.balancer.refused(self.survey.now(), &it.name));
-                self.give_up(session, &moves.iter().collect::<Vec<_>>(), Cause::Refused, "its throttle could not be set")?;
-                return Err(error.into());
-            }
+            let topics = match self.throttles.set_checked(session, admin, &reassigned, &shifts).await {
+                Ok(topics) => topics,
+                Err(error) => {
+                    moves.iter().for_each(|it| self.balancer.refused(self.survey.now(), &it.name));
+                    self.give_up(session, &moves.iter().collect::<Vec<_>>(), Cause::Refused, "its throttle could not be set")?;
+                    return Err(error.into());
+                }
+            };
+            let copying = moves.iter().filter(|it| !it.copies.is_empty());
+            refusals.extend(copying.filter_map(|it| Some((topic_partition(&it.name), topics.get(&*it.name.topic)?.clone()))));
             self.has_set_rates = true;
         }
+        directories.retain(|replica: &TopicPartitionReplica, _| !refusals.contains_key(&replica.topic_partition));
         // A broker that has no replica yet says so, and remembers the directory for it.
-        let mut refusals: BTreeMap<TopicPartition, ClientError> = BTreeMap::new();
         for (replica, result) in admin.alter_replica_log_dirs(&directories).await {
             let error = result.err().filter(|error| shifts.contains(&replica) || !error.is(ErrorCode::ReplicaNotAvailable));
             refusals.extend(error.map(|error| (replica.topic_partition, error)));
         }
         reassigned.retain(|it| !refusals.contains_key(&it.partition));
+        if !reassigned.is_empty() {
+            // A person may have begun a move since the survey. The next round then gives this one up.
+            let under_way = admin.list_partition_reassignments(None).await?;
+            reassigned.retain(|it| !under_way.contains_key(&it.partition));
+        }
         if !reassigned.is_empty() {
             refusals.append(&mut start(admin, &reassigned).await);
         }
