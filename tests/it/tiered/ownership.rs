@@ -185,3 +185,32 @@ fn a_lost_key_costs_no_record_once_it_is_back() {
     tiered.start_node(1);
     tiered.assert_has("t", 0..25);
 }
+
+#[test]
+fn an_old_copy_cannot_take_over_a_store_that_its_original_has_continued() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.fill("t", "1");
+    tiered.take(1).terminate();
+    let copy = tiered.dir.path().join("copy");
+    copy_dir(&tiered.data(1), &copy);
+    tiered.start_node(1);
+    tiered.produce("t", 35..55);
+    tiered.await_offset("t", LATEST_TIERED, 49);
+    tiered.take(1).terminate();
+    tiered.configure(1, &[&format!("log.dirs={}", copy.display())]);
+    tiered.start_node(1);
+    tiered.produce("t", 1035..1045);
+    tiered.await_log(1, "such as a clone");
+    let log = tiered.log(1);
+    tiered.alter_brokers(log.split_whitespace().find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
+    tiered.await_log(1, "has continued t-0 in the store from offset 30");
+    assert_eq!(tiered.remote_segments("t"), [0, 10, 20, 30, 40]);
+}
+
+#[test]
+fn records_can_be_deleted_before_the_first_upload_has_made_the_store() {
+    let tiered = Tiered::start(1, &[]);
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..5);
+    wait_until("the deletion is confirmed", || tiered.delete_records("t", 3) == ottla::protocol::error_code::ErrorCode::None);
+}

@@ -84,11 +84,13 @@ impl LastBackup {
             return Err("the bucket no longer belongs to this cluster".to_owned());
         }
         let (ends, logs) = tokio::join!(self.store_ends(), self.store_logs());
-        ends.and(logs)
+        let (now_ms, broker) = (ends?, &self.rounds.broker);
+        logs?;
+        cluster::note_stop(&self.rounds.store, &broker.cluster_id, broker.node_id(), now_ms).await.map_err(|error| error.to_string())
     }
 
-    /// Stores the metadata and the positions, and then says that they are the last.
-    async fn store_ends(&self) -> Result<(), String> {
+    /// Stores the metadata and the positions, and returns their time.
+    async fn store_ends(&self) -> Result<i64, String> {
         let (rounds, broker) = (&self.rounds, &self.rounds.broker);
         let (id, now_ms) = (broker.node_id(), broker.clock.now_ms());
         // Records above the high watermark may be acknowledged too, and the next start commits them.
@@ -104,7 +106,7 @@ impl LastBackup {
         if !is_whole {
             return Err("some logs are offline, so it is not known where they end".to_owned());
         }
-        cluster::note_stop(&rounds.store, &broker.cluster_id, id, now_ms).await.map_err(|error| error.to_string())
+        Ok(now_ms)
     }
 
     /// Returns the epoch in which this broker backs a partition up, unless another has taken it over.

@@ -24,6 +24,7 @@ use crate::controller::validation_backup;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::protocol::messages::ConfigRecord;
 use crate::replication::partition::Partition;
+use crate::replication::tier::is_tiered;
 use crate::storage::log::Log;
 
 /// The least time between two backups of the metadata while topics come and go.
@@ -63,9 +64,12 @@ fn is_secret(config: &ConfigRecord) -> bool {
     config.resource_type == ConfigResourceType::Broker.code() && may_be_secret(&config.name) && !validation_backup::is_backup(&resource())
 }
 
-/// Returns a number that changes when a topic or a partition comes or goes.
+/// Returns a number that changes when a topic or a partition comes or goes, or tiering is switched.
 fn shape(image: &MetadataImage) -> i64 {
-    image.topics.iter().fold(0, |sum: i64, topic| sum.wrapping_add(topic.id.halves().1).wrapping_add(topic.partition_count() as i64))
+    image.topics.iter().fold(0, |sum: i64, topic| {
+        let (high, low) = topic.id.halves();
+        sum.wrapping_add(if is_tiered(image, &topic.name) { high } else { low }).wrapping_add(topic.partition_count() as i64)
+    })
 }
 
 impl Rounds {

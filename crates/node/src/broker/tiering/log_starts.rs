@@ -25,7 +25,7 @@ impl Tiering {
 
     pub(super) async fn log_starts(&self, partition: &Partition) -> Result<LogStarts, String> {
         let (topic_id, index) = key_of(partition);
-        LogStarts::read(self.storage(), topic_id, index).await.map_err(text)
+        timeout(PATIENCE, LogStarts::read(self.storage(), topic_id, index)).await.map_err(|_| "the store does not answer")?.map_err(text)
     }
 
     /// Returns when the store knows that the records before `offset` are deleted.
@@ -38,6 +38,7 @@ impl Tiering {
         let first = epochs.iter().rfind(|(_, start)| *start <= offset).or(epochs.first());
         let epoch = first.map_or_else(|| partition.leader_epoch(), |(epoch, _)| *epoch);
         let stored = async {
+            self.create_store_if_unused().await?;
             let starts = self.log_starts(partition).await?;
             if starts.has(epoch, offset) {
                 return Ok(());

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_bucket::Condition;
 use ottla_remote::backup::plan::is_restored;
+use ottla_remote::list::SegmentList;
 use ottla_remote::marker::{self, DeletedTopic, Found, Marker, Note, Notes, Verdict};
 use ottla_remote::records::OWNER_TOPIC;
 use tokio::time::Instant;
@@ -184,6 +185,7 @@ impl Tiering {
                              broker config {TAKEOVER}={code}"
                         ));
                     }
+                    self.check_store_is_not_ahead().await?;
                     tracing::warn!("this cluster takes the store over, as {TAKEOVER} asks, although {url} {reason}");
                     self.note_places(state).await?;
                     self.claim(state, condition).await?;
@@ -194,7 +196,41 @@ impl Tiering {
     }
 
     fn takes_over(&self, code: &str) -> bool {
-        self.config.current().value(TAKEOVER).as_str().map(str::trim) == Some(code)
+        // A dynamic code that was used up must not hide a newer one in the properties.
+        [&self.config.current(), self.config.static_config()]
+            .iter()
+            .any(|config| config.value(TAKEOVER).as_str().map(str::trim) == Some(code))
+    }
+
+    /// Fails if another cluster has continued a partition of this one, as the original of an old copy or a
+    /// restored successor has. Readers of the store could not tell the two histories apart.
+    async fn check_store_is_not_ahead(&self) -> Result<(), String> {
+        let image = self.replicas.image();
+        for listed in self.storage().list(None).await.map_err(text)? {
+            if !listed.is_whole || image.topics.topic_by_id(listed.topic_id).is_none() {
+                continue;
+            }
+            let is_ahead = |list: &SegmentList| {
+                list.state(listed.id).is_none() && list.last_finished().is_some_and(|last| last.end_offset < listed.start_offset)
+            };
+            if self.tier.lists.with((listed.topic_id, listed.partition), is_ahead)? {
+                return Err(format!(
+                    "{TAKEOVER} is not obeyed, because another cluster has continued {}-{} in the store from offset {}; bring that \
+                     one back with ottla restore, or give this one a copy of the store without those segments",
+                    listed.topic, listed.partition, listed.start_offset
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// A directory cannot be listed before it is a store, so a cluster that has never claimed one creates it.
+    pub(super) async fn create_store_if_unused(&self) -> Result<(), String> {
+        let image = self.replicas.image();
+        if image.topics.topic(OWNER_TOPIC).is_some() || is_restored(&image) || self.storage().bucket().check().await.is_ok() {
+            return Ok(());
+        }
+        self.prepare_first_claim().await
     }
 
     /// A cluster that Apache Kafka has tiered has no marker yet, so its segments show which store is

@@ -57,6 +57,7 @@ impl Round<'_> {
         let tiering = self.tiering;
         let listings = async {
             let _turn = tiering.limits.searches.turn(SEARCHES).await;
+            tiering.create_store_if_unused().await?;
             let listed = self.list_store().await?;
             // The wrong bucket would look like an empty one.
             tiering.check_store(false).await?;
