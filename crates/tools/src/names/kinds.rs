@@ -79,7 +79,7 @@ pub(super) enum Pairs {
 const FREE_VALUES: &str = "BYTES CONDITION DAYS DURATION FILTER HMAC KEY MB MINUTES MS NAME:REGEX NAME:VALUE PATTERN PORT RECORDS/S REGEX SECONDS TEMPLATE TEXT TIME";
 
 /// Further arguments of that kind.
-const FREE_ARGUMENTS: &str = "accept-loss before-offset cluster-id coordinator-epoch delegation-token group-instance-id initial-controllers \
+const FREE_ARGUMENTS: &str = "accept-loss add-topic before-offset cluster-id coordinator-epoch delegation-token group-instance-id initial-controllers \
     key-message key-schema-id listen listeners max-messages message-send-max-retries messages metrics nodes num-cluster-nodes \
     num-headers num-records partition-size-limit-per-response producer-epoch producer-id repeating-keys replica-assignment \
     replication-factor schema-registry-user shift-by start-offset tail threads to-offset value-message value-prefix value-schema-id \
