@@ -335,9 +335,12 @@ pub(super) fn partitions(numbers: &[i32]) -> Vec<TopicPartition> {
 
 /// Polls until the listener has heard of as many events.
 pub(super) async fn hear(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
-    while events.lock().expect("no panic").len() < count {
-        consumer.poll(Duration::from_millis(5)).await.expect("no error");
-    }
+    let polling = async {
+        while events.lock().expect("no panic").len() < count {
+            consumer.poll(Duration::from_millis(5)).await.expect("no error");
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), polling).await.expect("the events");
     events.lock().expect("no panic").clone()
 }
 
@@ -353,10 +356,22 @@ pub(super) fn rebalancing(generations: i32) -> impl FnMut(&HeartbeatRequest) -> 
     }
 }
 
+/// Returns a member whose group rebalances after its first event. An earlier rebalance would cancel
+/// that assignment unheard.
+async fn rebalancing_member(assignments: Vec<Vec<i32>>, assignor: &str) -> (FakeBroker, Consumer, Events) {
+    let is_due = Arc::new(AtomicBool::new(false));
+    let (has_heard, mut told) = (Arc::clone(&is_due), rebalancing(1));
+    let heartbeat = move |request: &HeartbeatRequest| if has_heard.load(Ordering::SeqCst) { told(request) } else { ErrorCode::None };
+    let broker = with_group(assignments, heartbeat).await;
+    let (consumer, events) = member(&broker, assignor).await;
+    hear(&consumer, &events, 1).await;
+    is_due.store(true, Ordering::SeqCst);
+    (broker, consumer, events)
+}
+
 #[tokio::test]
 async fn an_eager_member_commits_and_gives_all_up_before_it_joins_again() {
-    let broker = with_group(vec![vec![0, 1], vec![1, 2]], rebalancing(1)).await;
-    let (consumer, events) = member(&broker, "range").await;
+    let (broker, consumer, events) = rebalancing_member(vec![vec![0, 1], vec![1, 2]], "range").await;
     let expected = [
         RebalanceEvent::Assigned(partitions(&[0, 1])),
         RebalanceEvent::Revoked(partitions(&[0, 1])),
@@ -372,8 +387,7 @@ async fn an_eager_member_commits_and_gives_all_up_before_it_joins_again() {
 
 #[tokio::test]
 async fn a_cooperative_member_keeps_what_stays_its_own_and_joins_again_for_the_rest() {
-    let broker = with_group(vec![vec![0, 1], vec![1], vec![1, 2]], rebalancing(1)).await;
-    let (consumer, events) = member(&broker, "cooperative-sticky").await;
+    let (_broker, consumer, events) = rebalancing_member(vec![vec![0, 1], vec![1], vec![1, 2]], "cooperative-sticky").await;
     let expected = [
         RebalanceEvent::Assigned(partitions(&[0, 1])),
         RebalanceEvent::Revoked(partitions(&[0])),
