@@ -1,6 +1,6 @@
 //! Topics and partitions that have come after the last backup of the metadata.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::fixture::{
     BACKUP, COMPACTED, Clients, assert_refused, await_backup, lose_disks, new_id, restore, restore_and_start, row, stated, try_restore,
@@ -49,8 +49,9 @@ fn late_partitions_come_back_and_late_topics_are_named_until_they_are_added() {
     ["late", "plain"].iter().for_each(|topic| tiered.produce(topic, 0..15));
     tiered.create("state", "1", &COMPACTED);
     let state = Clients::of(tiered.bootstrap()).write("state", 0..5, true);
-    let whole = await_backup(&tiered, "", |it| ["late", "plain", "state"].map(|topic| stated(it, topic).end) == [10, 10, 6]);
-    assert_eq!(whole["unknownTopics"], json!([]));
+    // The backup of a coordinator's new topic can come a round before the metadata that names it.
+    let has_all = |it: &Value| ["late", "plain", "state"].map(|topic| stated(it, topic).end) == [10, 10, 6];
+    let whole = await_backup(&tiered, "", |it| has_all(it) && it["unknownTopics"] == json!([]));
     lose_disks(&mut tiered, &[1]);
     set_back();
 
