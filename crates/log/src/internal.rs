@@ -20,6 +20,11 @@ pub mod damage {
     pub use crate::storage::damage::{Damage, Discoveries, age, announce, discoveries, distrust_fresh_bytes, report};
 }
 
+/// Dynamic broker configs that a cluster accepts but cannot follow.
+pub mod unapplied {
+    pub use crate::metadata::config::unapplied::{applying_broker, is_reference, warning};
+}
+
 /// What tiered storage exchanges with a log.
 pub mod tier {
     pub use crate::storage::log::continuation::{RemoteEnd, epochs_ascend, remote_epochs};

@@ -240,7 +240,13 @@ async fn enabling_elr_cannot_take_a_topic_below_the_rule() {
 }
 
 #[tokio::test]
-async fn the_minimum_for_eligible_leaders_cannot_come_from_a_provider() {
+async fn configs_that_a_cluster_cannot_follow_are_accepted_with_a_warning() {
     let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "2"));
-    refused(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|min.insync.replicas=${env:KEEP}"), "plain value").await;
+    for (words, warning) in [
+        ("--broker-defaults|--add-config|min.insync.replicas=${env:KEEP}", "keeps no eligible leader replicas"),
+        ("--broker|01|--add-config|log.retention.ms=-1", "set it for broker 1"),
+    ] {
+        let output = at(&broker, &format!("kafka-configs|--alter|{words}")).output().await;
+        assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains(warning), "{output:?}");
+    }
 }

@@ -4,11 +4,13 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_log::internal::unapplied::{applying_broker, is_reference};
 use ottla_remote::records::is_own_topic;
+use ottla_wire::internal::java::trim;
 
 use super::Controller;
 use super::api_error::ApiError;
-use super::config_names::{CLEANUP_POLICY, MIN_ISR, TIERED, is_reference};
+use super::config_names::{CLEANUP_POLICY, MIN_ISR, TIERED};
 use super::config_source::DEFAULT;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{MetadataRecord, VersionedRecord};
@@ -161,7 +163,7 @@ impl Controller {
             return None;
         }
         let name = after.name.as_str();
-        let [old, new] = [before, after].map(|config| config.value.as_deref().unwrap_or_default().trim());
+        let [old, new] = [before, after].map(|config| trim(config.value.as_deref().unwrap_or_default()));
         if name == TIERED {
             let is_switched_off = old.eq_ignore_ascii_case("true") && !new.eq_ignore_ascii_case("true");
             return is_switched_off.then(|| Risk::Loss("its remote records cannot be deleted by switching tiering off".to_owned()));
@@ -172,9 +174,9 @@ impl Controller {
         if name == MIN_ISR {
             return (is_unknown(before) || replicas(new) < old.parse().unwrap_or(usize::MAX)).then(|| Risk::MinIsr(replicas(new)));
         }
-        let is_added = |policy: &str| !policy.is_empty() && old.split(',').all(|had| had.trim() != policy);
+        let is_added = |policy: &str| !policy.is_empty() && old.split(',').all(|had| trim(had) != policy);
         let (keeps_all, keeps_less) = match name {
-            CLEANUP_POLICY => (new.is_empty(), new.split(',').map(str::trim).any(is_added)),
+            CLEANUP_POLICY => (new.is_empty(), new.split(',').map(trim).any(is_added)),
             // Retention would count from the producers' timestamps, which may be old.
             TIMESTAMP_TYPE => (new == "LogAppendTime", new != "LogAppendTime" && (old == "LogAppendTime" || is_reference(old))),
             _ => (limit(new) == Some(u64::MAX), limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX)),
@@ -189,14 +191,12 @@ impl Controller {
     }
 }
 
-/// Returns the broker that applies these configs. None reads those of `01`, or a backup of validation.
-pub(super) fn broker_id(resource: &ConfigResource) -> Option<i32> {
-    let id = resource.name.parse::<i32>().ok().filter(|_| resource.type_ == ConfigResourceType::Broker)?;
-    (id >= 0 && id.to_string() == resource.name).then_some(id)
+fn broker_id(resource: &ConfigResource) -> Option<i32> {
+    applying_broker(&resource.name).filter(|_| resource.type_ == ConfigResourceType::Broker)
 }
 
 fn replicas(min_isr: &str) -> usize {
-    min_isr.trim().parse().unwrap_or(1)
+    trim(min_isr).parse().unwrap_or(1)
 }
 
 /// A negative retention is unlimited.

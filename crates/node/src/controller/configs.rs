@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_log::internal::unapplied::is_reference;
 use ottla_wire::internal::{Collect, validation_configs};
 
 use super::api_error::{ApiError, error_of};
-use super::config_names::{MIN_ISR, TIERS_NEW_TOPICS, is_reference};
-use super::config_policy::{Accepted, broker_id};
+use super::config_names::{MIN_ISR, TIERS_NEW_TOPICS};
+use super::config_policy::Accepted;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 use crate::common::topic_name;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
@@ -230,8 +231,7 @@ impl Controller {
                     return invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.");
                 }
             }
-            // Differs: Kafka takes such a minimum for 1, and so keeps no eligible leader replicas.
-            if (record.name == TIERS_NEW_TOPICS || (record.name == MIN_ISR && self.elr_enabled()))
+            if record.name == TIERS_NEW_TOPICS
                 && resource.type_ == ConfigResourceType::Broker
                 && record.value.as_ref().is_some_and(|value| is_reference(value) && existing.get(&record.name) != Some(value))
             {
@@ -267,21 +267,7 @@ impl Controller {
             let set = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect_map();
             self.check_schema_validation(&resource.name, &set, existing)?;
         }
-        if is_new {
-            return Ok(());
-        }
-        self.validate_existence(resource)?;
-        let sets = |record: &VersionedRecord| matches!(&record.record, MetadataRecord::Config(it) if it.value.is_some());
-        // Differs: Kafka stores the configs of a broker `01`, and applies them nowhere.
-        if resource.type_ == ConfigResourceType::Broker
-            && !resource.name.is_empty()
-            && broker_id(resource).is_none()
-            && records.iter().any(sets)
-        {
-            let text = format!("Invalid broker name {}; write its id without a sign or leading zeros.", resource.name);
-            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
-        }
-        Ok(())
+        if is_new { Ok(()) } else { self.validate_existence(resource) }
     }
 
     /// Refuses a queue that would get no records. Differs: Kafka accepts it and discards them.

@@ -16,7 +16,7 @@ pub mod activation;
 pub mod alter_partition;
 pub mod api_error;
 pub mod brokers;
-pub(crate) mod config_names;
+mod config_names;
 mod config_policy;
 pub(crate) mod config_source;
 pub mod configs;
@@ -336,8 +336,7 @@ impl Controller {
         let topic = self.configs_of(&ConfigResource::topic(topic));
         let broker = self.configs_of(&ConfigResource::broker(self.node_id));
         let value = self.schema.effective_topic_value(name, topic, broker, self.configs_of(&ConfigResource::broker_default()))?;
-        // Brokers trim a value as Java does.
-        Some(value.trim_matches(|character| character <= ' ').to_owned())
+        Some(ottla_wire::internal::java::trim(&value).to_owned())
     }
 }
 

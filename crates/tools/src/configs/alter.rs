@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use ottla_log::internal::unapplied;
 use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 
@@ -76,6 +77,11 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
         if let Some(Err(error)) = results.remove(resource) {
             outcome.failed(session, name, explained(session, type_, &changes, error))?;
             continue;
+        }
+        if resource_type == ConfigResourceType::Broker && !session.compat() {
+            for warning in changes.set.iter().filter_map(|(config, value)| unapplied::warning(name, config, value)) {
+                session.warn(format_args!("{warning}"));
+            }
         }
         let shown = session.shown(name);
         let text = match before.remove(resource) {

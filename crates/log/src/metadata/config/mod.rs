@@ -21,6 +21,7 @@ mod group;
 pub mod rules;
 pub mod synonyms;
 mod topic;
+pub(crate) mod unapplied;
 mod validator;
 mod value;
 pub mod variables;

@@ -14,6 +14,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use ottla_log::internal::unapplied::{self, is_reference};
 use ottla_wire::internal::Collect;
 use tokio::sync::watch;
 
@@ -21,7 +22,6 @@ use super::references::{self, resolved};
 use super::{BrokerConfig, Endpoint, stand_ins};
 use crate::broker::access::settings::OF_AUTHORIZER;
 use crate::common::properties::BEYOND_KAFKA;
-use crate::controller::config_names::{READ_BY_CONTROLLER, is_reference};
 use crate::controller::validation_backup;
 use crate::metadata::config::{self, ConfigError, UpdateMode, synonyms};
 use crate::metadata::delta::MetadataDelta;
@@ -443,15 +443,13 @@ impl DynamicConfig {
             Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => {
                 Some(format!("{name}={text} is invalid and is ignored{}", stand_ins::remark(stand_ins::of_topic_config(name))))
             }
-            Some(_) if READ_BY_CONTROLLER.contains(&name) && is_reference(text) => {
-                Some(format!("{name} has no effect on the controller, which resolves no reference; set it to a plain value"))
-            }
             Some(definition) => definition.no_effect(text).map(|reason| format!("{name}={text} has no effect: {reason}")),
             None if super::is_known(name) => None,
             None => Some(super::unknown_config(name)),
         };
-        let Some(said) = said else { return };
-        if self.mentioned.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned()) {
+        let unapplied = unapplied::warning(&resource.name, name, text).filter(|_| resource.type_ == ConfigResourceType::Broker);
+        let Some((key, said)) = unapplied.map(|said| (said.clone(), said)).or(said.map(|said| (name.to_owned(), said))) else { return };
+        if self.mentioned.lock().unwrap_or_else(PoisonError::into_inner).insert(key) {
             let (kind, resource) = (resource.type_.name(), &resource.name);
             tracing::warn!(kind, resource, "{said}");
         }
