@@ -4,8 +4,9 @@ use std::process::Command;
 
 use ottla::protocol::error_code::ErrorCode;
 use rustix::process::Signal;
+use serde_json::Value;
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_until};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_for, wait_until};
 use super::replicas::{ALWAYS_SKIPS, KEEPS_ALL, await_isr, reassign, stop};
 use crate::broker::copy_dir;
 
@@ -215,7 +216,57 @@ fn a_lost_end_shows_after_a_kill_before_the_first_checkpoint() {
 }
 
 #[test]
+fn the_only_replica_continues_after_the_store_when_its_disk_was_set_back() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.create("t", "1", &[KEEPS_ALL]);
+    tiered.produce("t", 0..15);
+    tiered.take(1).kill();
+    let (log, snapshot) = (tiered.data(1).join("t-0"), tiered.dir.path().join("snapshot"));
+    copy_dir(&log, &snapshot);
+    tiered.start_node(1);
+    tiered.produce("t", 15..35);
+    tiered.await_offset("t", LATEST_TIERED, 29);
+    tiered.take(1).kill();
+    lose(&tiered, &["t-0"]);
+    copy_dir(&snapshot, &log);
+    std::fs::write(tiered.data(1).join("recovery-point-offset-checkpoint"), "0\n0\n").expect("written");
+    tiered.start_node(1);
+    assert_eq!(offsets(&tiered, "t"), (0, 30));
+    tiered.assert_has("t", 0..30);
+}
+
+#[test]
+fn the_only_replica_leads_after_a_kill_although_the_store_or_the_list_is_down() {
+    let mut tiered = Tiered::start(2, &[ONE_LIST, "rlmm.config.remote.log.metadata.topic.replication.factor=1"]);
+    tiered.fill("first", "1");
+    let lister = tiered.partition("__remote_log_metadata").expect("it exists").leader_id as usize;
+    let other = 3 - lister;
+    tiered.fill("t", &other.to_string());
+    tiered.take(other).kill();
+    break_store(&tiered);
+    tiered.start_node(other);
+    tiered.produce("t", 35..36);
+    mend_store(&tiered);
+    stop(&mut tiered, lister);
+    tiered.take(other).kill();
+    tiered.start_node(other);
+    tiered.produce("t", 36..37);
+    assert!(tiered.log(other).contains("leads without comparing its end"));
+}
+
+#[test]
 fn a_replica_that_is_elected_before_its_backfill_loses_nothing() {
+    elect_before_backfill(|_| {});
+}
+
+#[test]
+fn a_replica_drains_although_the_consent_to_switch_off_was_removed_while_it_was_down() {
+    elect_before_backfill(|tiered| {
+        tiered.tool("kafka-configs --alter --topic t --delete-config remote.log.delete.on.disable,remote.storage.enable");
+    });
+}
+
+fn elect_before_backfill(after_switch: impl Fn(&Tiered)) {
     let mut tiered = Tiered::start(3, &[ALWAYS_SKIPS]);
     upload(&tiered, "t", &[UNCLEAN]);
     assert_eq!(tiered.delete_records("t", 3), ErrorCode::None);
@@ -225,6 +276,7 @@ fn a_replica_that_is_elected_before_its_backfill_loses_nothing() {
     stop(&mut tiered, 2);
     tiered.alter("t", SWITCH_OFF);
     wait_until("the leader has decided", || tiered.log(1).contains("may still need them") || tiered.remote_segments("t").is_empty());
+    after_switch(&tiered);
     stop(&mut tiered, 1);
 
     tiered.start_node(2);
@@ -295,8 +347,8 @@ fn a_replica_that_has_released_all_its_records_continues_after_the_store() {
 }
 
 #[test]
-fn a_restart_of_an_emptied_log_does_not_bring_a_lost_history_back() {
-    let mut tiered = Tiered::start(3, &[DELAY]);
+fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_back() {
+    let mut tiered = Tiered::start(3, &[DELAY, "remote.backup.enable=true", "remote.backup.interval.ms=200"]);
     // The first upload makes a topic that needs all brokers.
     tiered.fill("first", "1");
     tiered.create("t", "2:3", &[UNCLEAN, KEEPS_ALL]);
@@ -311,10 +363,19 @@ fn a_restart_of_an_emptied_log_does_not_bring_a_lost_history_back() {
     stop(&mut tiered, 3);
     tiered.start_node(3);
     assert_eq!(offsets(&tiered, "t"), (6, 6));
+
+    let ottla = |line: &str| Command::new(env!("CARGO_BIN_EXE_ottla")).args(line.split(' ')).arg(tiered.store()).output().expect("runs");
+    let read = ottla("consume t --remote");
+    assert!(read.stdout.is_empty(), "{read:?}");
+    let restored = wait_for("a backup that has the topic", || {
+        let report: Value = serde_json::from_slice(&ottla("restore --dry-run --output json --from").stdout).ok()?;
+        report["partitions"].as_array()?.iter().find(|it| it["topic"] == "t").cloned()
+    });
+    assert_eq!((&restored["source"], &restored["startOffset"]), (&"none".into(), &restored["endOffset"]));
 }
 
 #[test]
-fn a_follower_backfills_although_the_consent_to_switch_off_was_removed_while_it_was_down() {
+fn a_follower_with_a_log_of_apache_kafka_backfills_although_the_consent_to_switch_off_was_removed() {
     let mut tiered = Tiered::start(2, &[ALWAYS_SKIPS]);
     upload(&tiered, "t", &[]);
     reassign(&tiered, &[1, 2]);
@@ -323,6 +384,7 @@ fn a_follower_backfills_although_the_consent_to_switch_off_was_removed_while_it_
     stop(&mut tiered, 2);
     tiered.alter("t", SWITCH_OFF);
     tiered.tool("kafka-configs --alter --topic t --delete-config remote.log.delete.on.disable");
+    std::fs::remove_file(tiered.data(2).join("t-0/tiered")).expect("removed");
     tiered.start_node(2);
     tiered.await_log(2, "now has all records from offset 0 on");
 }

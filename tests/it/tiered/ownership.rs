@@ -6,7 +6,10 @@ use std::path::{Path, PathBuf};
 use ottla_remote::{RemoteStorage, marker};
 
 use super::fixture::{EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_until};
+use super::restore::fixture::{BACKUP, COMPACTED, Clients, await_backup, stated};
 use crate::broker::copy_dir;
+
+const RENEWS_SOON: &str = "remote.log.sweep.interval.ms=200";
 
 fn with_store_of(other: &Tiered) -> Tiered {
     Tiered::formatted(1, &[&format!("rsm.config.storage.url={}", other.store().display())])
@@ -186,25 +189,86 @@ fn a_lost_key_costs_no_record_once_it_is_back() {
     tiered.assert_has("t", 0..25);
 }
 
-#[test]
-fn an_old_copy_cannot_take_over_a_store_that_its_original_has_continued() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.fill("t", "1");
+/// Copies the node's directory, lets the node go on, and then asks the copy to take the store over.
+fn take_over_with_old_copy(tiered: &mut Tiered, go_on: impl Fn(&Tiered)) {
     tiered.take(1).terminate();
     let copy = tiered.dir.path().join("copy");
     copy_dir(&tiered.data(1), &copy);
     tiered.start_node(1);
-    tiered.produce("t", 35..55);
-    tiered.await_offset("t", LATEST_TIERED, 49);
+    go_on(tiered);
     tiered.take(1).terminate();
-    tiered.configure(1, &[&format!("log.dirs={}", copy.display())]);
+    tiered.configure(1, &[&format!("log.dirs={}", copy.display()), RENEWS_SOON]);
     tiered.start_node(1);
-    tiered.produce("t", 1035..1045);
     tiered.await_log(1, "such as a clone");
     let log = tiered.log(1);
     tiered.alter_brokers(log.split_whitespace().find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
-    tiered.await_log(1, "has continued t-0 in the store from offset 30");
-    assert_eq!(tiered.remote_segments("t"), [0, 10, 20, 30, 40]);
+}
+
+#[test]
+fn an_old_copy_cannot_take_over_a_store_that_its_original_has_continued() {
+    for (records, uploaded) in [(35, 30), (5, 0)] {
+        let mut tiered = Tiered::start(1, &[]);
+        tiered.fill("first", "1");
+        tiered.create("t", "1", &[]);
+        tiered.produce("t", 0..records);
+        if uploaded > 0 {
+            tiered.await_offset("t", LATEST_TIERED, uploaded - 1);
+        }
+        take_over_with_old_copy(&mut tiered, |tiered| {
+            tiered.produce("t", records..55);
+            tiered.await_offset("t", LATEST_TIERED, 49);
+        });
+        tiered.await_log(1, &format!("has continued t-0 in the store from offset {uploaded}"));
+        assert_eq!(tiered.remote_segments("t"), [0, 10, 20, 30, 40]);
+    }
+}
+
+#[test]
+fn an_old_copy_cannot_take_over_the_newer_backup_of_a_compacted_topic() {
+    let mut tiered = Tiered::start(1, &[&BACKUP[..], &[RENEWS_SOON]].concat());
+    tiered.fill("first", "1");
+    tiered.create("state", "1", &COMPACTED);
+    let write = |tiered: &Tiered, numbers, end| {
+        Clients::of(tiered.bootstrap()).write("state", numbers, true);
+        await_backup(tiered, "", |it| stated(it, "state").end == end);
+    };
+    write(&tiered, 0..5, 6);
+    take_over_with_old_copy(&mut tiered, |tiered| {
+        write(tiered, 5..10, 12);
+        await_renewal(tiered);
+    });
+    tiered.await_log(1, "has continued state-0 in the store from offset 6");
+
+    let log = tiered.log(1);
+    let folder = log.split_whitespace().find(|word| word.contains("backup/logs/")).expect("the advice");
+    std::fs::remove_dir_all(folder.trim_start_matches("file://")).expect("removed");
+    tiered.await_log(1, "takes the store over");
+}
+
+fn await_renewal(tiered: &Tiered) {
+    let marker = || std::fs::read(tiered.store().join("ottla/owner")).expect("read");
+    let before = marker();
+    wait_until("the token is renewed", || marker() != before);
+}
+
+#[test]
+fn an_image_at_the_same_place_loses_to_an_original_that_was_only_idle() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.fill("t", "1");
+    tiered.take(1).terminate();
+    let image = tiered.dir.path().join("image");
+    copy_dir(&tiered.data(1), &image);
+    tiered.configure(1, &[RENEWS_SOON]);
+    tiered.start_node(1);
+    await_renewal(&tiered);
+    tiered.take(1).terminate();
+    // The directory itself stays, and so keeps its time of creation.
+    for entry in std::fs::read_dir(tiered.data(1)).expect("listed").map(|entry| entry.expect("an entry").path()) {
+        if entry.is_dir() { std::fs::remove_dir_all(entry) } else { std::fs::remove_file(entry) }.expect("removed");
+    }
+    copy_dir(&image, &tiered.data(1));
+    tiered.start_node(1);
+    assert_loses(&tiered, &tiered, "such as a clone");
 }
 
 #[test]

@@ -35,12 +35,12 @@ use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
 use super::fs;
 use super::log::{AppendOrigin, LogOptions};
-use super::lost_end::{self, LOST_END};
 use super::producer_state::{ProducerState, snapshot_producers};
 use super::segment::{
     Boundary, DELETED_SUFFIX, Found, INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker,
     producer_batch, segment_path,
 };
+use super::tier_signs::{self, LOST_END, Signs, TIERED};
 use super::txn_index_list::{TXN_INDEX_LIST, TxnIndexList};
 use super::unsynced_tail::UnsyncedTail;
 
@@ -57,7 +57,7 @@ pub(super) struct Loaded {
     pub(super) log_start_offset: i64,
     /// Where the log starts if it is tiered, if that is before its first segment.
     pub(super) earlier_start: Option<i64>,
-    pub(super) has_lost_end: bool,
+    pub(super) signs: Signs,
     pub(super) recovery_point: i64,
     pub(super) log_end_offset: i64,
     pub(super) producers: ProducerState,
@@ -76,7 +76,7 @@ pub(super) fn begin(options: &LogOptions) -> Loaded {
         segments: Segments::from([(base_offset, Arc::new(segment))]),
         log_start_offset: base_offset,
         earlier_start: None,
-        has_lost_end: false,
+        signs: Signs::default(),
         recovery_point: options.recovery_point.min(base_offset),
         log_end_offset: base_offset,
         producers,
@@ -267,7 +267,7 @@ impl LogLoader<'_> {
             segments,
             log_start_offset,
             earlier_start,
-            has_lost_end: self.note_lost_end(log_end_offset)?,
+            signs: self.signs(log_end_offset)?,
             recovery_point,
             log_end_offset,
             producers,
@@ -277,15 +277,20 @@ impl LogLoader<'_> {
         })
     }
 
-    /// Returns whether the log ends before records that it had synced, or an earlier load has found that.
-    fn note_lost_end(&self, log_end_offset: i64) -> Result<bool, StorageError> {
+    /// Notes if the log ends before records that it had synced, and returns that with the earlier signs.
+    fn signs(&self, log_end_offset: i64) -> Result<Signs, StorageError> {
         // After a clean stop the checkpoint is exact, while the mark may be from before a truncation.
         let synced_below = if self.options.had_clean_shutdown { self.options.recovery_point } else { self.synced_below() };
         let is_short = log_end_offset < synced_below && !self.options.records_count_when_flushed;
         if is_short {
-            lost_end::write(self.dir(), true)?;
+            tier_signs::write_lost_end(self.dir(), true)?;
         }
-        Ok(is_short || self.has(LOST_END))
+        let was_tiered = self.has(TIERED);
+        Ok(Signs {
+            has_lost_end: is_short || self.has(LOST_END),
+            was_tiered,
+            has_unchecked_end: was_tiered && !self.options.had_clean_shutdown,
+        })
     }
 
     /// Replaces a lost snapshot at the first segment of a log that may be tiered. No batch here shows

@@ -245,7 +245,7 @@ impl Log {
             txn_indexes: Mutex::new(loaded.txn_indexes),
             cleaning: Cleaning::default(),
             syncs: Syncs::new(&options.config, loaded.recovery_point),
-            tier: tier::Tier::loaded(loaded.earlier_start, loaded.has_lost_end),
+            tier: tier::Tier::loaded(loaded.earlier_start, loaded.signs),
         };
         if options.had_clean_shutdown {
             log.unsynced_tail().advance(&options.dir, active_base_offset)?;

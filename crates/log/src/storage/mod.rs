@@ -32,7 +32,6 @@ pub mod load_progress;
 mod loader;
 pub mod log;
 pub mod log_dirs;
-mod lost_end;
 pub mod meta_properties;
 #[cfg(test)]
 mod model;
@@ -42,6 +41,7 @@ pub mod partition_metadata;
 mod producer_state;
 mod scan;
 mod segment;
+mod tier_signs;
 mod time_index;
 pub(crate) mod txn_index;
 mod txn_index_list;

@@ -1,21 +1,40 @@
-//! Remembers that a log may lack records which tiered storage has, until it was compared with the store
-//! or with a leader. The sign is an empty file, which Apache Kafka ignores.
-//!
-//! Invariant: the file is durable before the recovery point, which showed the loss, is lowered.
+//! What a tiered log must know at its next start. Each sign is an empty file, which Apache Kafka ignores.
 
 use std::path::Path;
 
 use super::errors::StorageError;
 use super::fs;
 
+/// The log may lack records which the store has, until it was compared with the store or with a leader.
+///
+/// Invariant: the file is durable before the recovery point, which showed the loss, is lowered.
 pub(super) const LOST_END: &str = "lost-end";
 
-/// Creates or removes the file. A full disk must not take the log offline, so that is not a failure.
-pub(super) fn write(dir: &Path, has_lost_end: bool) -> Result<(), StorageError> {
+/// The log is tiered. Its topic's configs may no longer show that when the node starts again.
+pub(super) const TIERED: &str = "tiered";
+
+/// What loading has found.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Signs {
+    pub(super) has_lost_end: bool,
+    pub(super) was_tiered: bool,
+    /// The log was tiered and was not closed, as in a snapshot of a running machine's disk.
+    pub(super) has_unchecked_end: bool,
+}
+
+pub(super) fn write_lost_end(dir: &Path, has_lost_end: bool) -> Result<(), StorageError> {
     let path = dir.join(LOST_END);
     // A file that a power cut brings back costs only one more comparison.
-    match if has_lost_end { fs::write(&path, &[]).and_then(|()| fs::sync_dir(dir)) } else { fs::remove_file(&path) } {
-        Err(error) if !error.is_full() => Err(error),
-        _ => Ok(()),
-    }
+    unless_full(if has_lost_end { fs::write(&path, &[]).and_then(|()| fs::sync_dir(dir)) } else { fs::remove_file(&path) })
+}
+
+/// It needs no sync of its own, because the directory gets one before a segment leaves the disk.
+pub(super) fn write_tiered(dir: &Path, is_tiered: bool) -> Result<(), StorageError> {
+    let path = dir.join(TIERED);
+    unless_full(if is_tiered { fs::write(&path, &[]) } else { fs::remove_file(&path) })
+}
+
+/// A full disk must not take the log offline.
+fn unless_full(result: Result<(), StorageError>) -> Result<(), StorageError> {
+    result.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
 }

@@ -325,13 +325,20 @@ pub async fn back_up(
 }
 
 /// Returns the partitions that a broker has backed up. An index with the number 0 is from a restore.
-pub(super) async fn partitions(store: &Store) -> Result<BTreeSet<(Uuid, i32)>> {
+pub async fn partitions(store: &Store) -> Result<BTreeSet<(Uuid, i32)>> {
     let indexes = indexes_among(&store.list("logs/").await?);
     let named = indexes.iter().filter(|name| last_number(std::slice::from_ref(*name)) > 0).filter_map(|name| {
         let mut parts = name.split('/').skip(1);
         Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
     });
     Ok(named.collect())
+}
+
+/// Returns the offset after the last record in a partition's backup, and the address of its folder.
+pub async fn end_of_backup(store: &Store, topic_id: Uuid, partition: i32) -> Result<(i64, String)> {
+    let folder = folder(topic_id, partition);
+    let newest = store.newest::<Index>(&indexes_among(&store.list(&folder).await?)).await?;
+    Ok((newest.sound.map_or(0, |(_, index)| index.end_offset), store.url(&folder)))
 }
 
 pub(super) async fn delete_topic(store: &Store, topic_id: Uuid) -> Result<()> {

@@ -246,6 +246,11 @@ impl RestoredPartition {
         let unreadable = || failed(format!("the segments of {}-{} have changed meanwhile; try again", first.topic, first.partition));
         let history = history.ok_or_else(unreadable)?;
         let last = history.segments.last().ok_or_else(unreadable)?;
+        if starts.have_replaced(last) {
+            // What lies before that start is deleted, and what follows it is of a lost history.
+            self.log_start_offset = self.log_start_offset.max(starts.of(&[]));
+            return Ok(());
+        }
         if reading == Reading::All {
             self.confirm(store, &history).await?;
         }

@@ -147,11 +147,12 @@ impl RemoteStorage {
         Ok(histories.into_iter().flatten().collect())
     }
 
-    /// Takes the deleted records out of `histories`. One that has no others is left out.
+    /// Takes the deleted and the replaced records out of `histories`. One that has no others is left out.
     pub async fn without_deleted(&self, histories: Vec<History>) -> Result<Vec<History>, RemoteError> {
         let read = |n: usize| -> BoxFuture<'_, _> { Box::pin(LogStarts::read(self, histories[n].topic_id, histories[n].partition)) };
         let starts = concurrently(histories.len(), read).await?;
         let cut = |(history, starts): (History, LogStarts)| {
+            history.segments.last().filter(|last| !starts.have_replaced(last))?;
             let offset = starts.of(&history.leader_epochs);
             history.starting_at(offset)
         };

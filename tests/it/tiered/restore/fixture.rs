@@ -19,11 +19,11 @@ use tokio::runtime::Runtime;
 use crate::broker::{Broker, command};
 use crate::tiered::fixture::{Tiered, files, value, wait_for, wait_until};
 
-pub(super) const BACKUP: [&str; 4] =
+pub(crate) const BACKUP: [&str; 4] =
     ["remote.backup.enable=true", "remote.backup.interval.ms=200", "remote.log.deleted.topic.retention.ms=3600000", PATIENT];
 /// A loaded machine must not cut a last backup short.
 pub(super) const PATIENT: &str = "remote.backup.shutdown.timeout.ms=120000";
-pub(super) const COMPACTED: [&str; 3] = ["remote.storage.enable=false", "local.retention.bytes=-2", "cleanup.policy=compact"];
+pub(crate) const COMPACTED: [&str; 3] = ["remote.storage.enable=false", "local.retention.bytes=-2", "cleanup.policy=compact"];
 pub(super) const WITH_ACLS: [&str; 2] =
     ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"];
 
@@ -49,12 +49,12 @@ pub(super) fn restore(tiered: &Tiered, options: &str) -> Value {
 }
 
 /// Waits until a dry run says what `holds` waits for.
-pub(super) fn await_backup(tiered: &Tiered, options: &str, holds: impl Fn(&Value) -> bool) -> Value {
+pub(crate) fn await_backup(tiered: &Tiered, options: &str, holds: impl Fn(&Value) -> bool) -> Value {
     wait_for("a backup", || serde_json::from_slice(&try_restore(tiered, &format!("--dry-run {options}")).stdout).ok().filter(&holds))
 }
 
 /// Returns the offsets that a report states for partition 0, unless the bucket has only its end so far.
-pub(super) fn stated(report: &Value, topic: &str) -> Range<i64> {
+pub(crate) fn stated(report: &Value, topic: &str) -> Range<i64> {
     let found = report["partitions"].as_array().expect("a list").iter().find(|it| it["topic"] == topic && it["partition"] == 0);
     let is_only_local = report["notInBucket"]["topics"].as_array().expect("a list").contains(&json!(topic));
     let found = found.filter(|it| is_only_local || it["source"] != "none");
@@ -84,13 +84,13 @@ pub(super) fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// Clients that a test calls without being asynchronous itself.
-pub(super) struct Clients {
+pub(crate) struct Clients {
     pub(super) runtime: Runtime,
     pub(super) servers: String,
 }
 
 impl Clients {
-    pub(super) fn of(servers: String) -> Clients {
+    pub(crate) fn of(servers: String) -> Clients {
         Clients { runtime: Runtime::new().expect("a runtime"), servers }
     }
 
@@ -111,7 +111,7 @@ impl Clients {
     }
 
     /// Writes one transaction, and returns its records by their offsets.
-    pub(super) fn write(&self, topic: &str, numbers: Range<i64>, commits: bool) -> BTreeMap<i64, i64> {
+    pub(crate) fn write(&self, topic: &str, numbers: Range<i64>, commits: bool) -> BTreeMap<i64, i64> {
         let producer = self.producer("writer-0");
         producer.begin_transaction().expect("begun");
         let written = numbers.map(|number| (self.runtime.block_on(send(&producer, topic, number)).expect("written"), number)).collect();

@@ -3,7 +3,7 @@
 mod backups;
 mod cluster;
 mod deleted_topics;
-mod fixture;
+pub(super) mod fixture;
 mod formatted;
 mod live;
 mod mistakes;

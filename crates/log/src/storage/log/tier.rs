@@ -17,7 +17,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use super::Log;
 use crate::storage::errors::StorageError;
-use crate::storage::lost_end;
+use crate::storage::tier_signs::{self, Signs};
 
 /// The configs of a tiered topic. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ struct State {
     config: Option<TierConfig>,
     /// Where a loaded log starts if it turns out to be tiered.
     earlier_start: Option<i64>,
-    has_lost_end: bool,
+    signs: Signs,
     /// The highest remote offset, and the number of the log's truncations for which it holds.
     highest_remote: Option<(i64, u64)>,
     /// Likewise the last offset that was found in this node's store.
@@ -96,10 +96,10 @@ struct State {
 }
 
 impl Tier {
-    pub(super) fn loaded(earlier_start: Option<i64>, has_lost_end: bool) -> Tier {
+    pub(super) fn loaded(earlier_start: Option<i64>, signs: Signs) -> Tier {
         let tier = Tier::default();
-        if earlier_start.is_some() || has_lost_end {
-            *tier.lock() = State { earlier_start, has_lost_end, ..State::default() };
+        if earlier_start.is_some() || signs != Signs::default() {
+            *tier.lock() = State { earlier_start, signs, ..State::default() };
         }
         tier
     }
@@ -147,15 +147,18 @@ impl Log {
             self.set_lost_end(false)?;
         }
         let known = self.tier.get();
-        if known.config == config && known.earlier_start.is_none() {
+        if known.config == config && known.earlier_start.is_none() && known.signs.was_tiered == config.is_some() {
             return Ok(());
         }
         let mut writer = self.open_writer()?;
         if config.is_some() {
+            if !known.signs.was_tiered {
+                self.note(tier_signs::write_tiered(&self.dir(), true))?;
+            }
             self.cleaning.abort();
             let (mut offsets, mut tier) = (self.offsets(), self.tier.lock());
             offsets.log_start_offset = tier.earlier_start.take().unwrap_or(offsets.log_start_offset);
-            tier.config = config;
+            (tier.config, tier.signs.was_tiered) = (config, true);
             drop((offsets, tier));
             // An open transaction may begin in the remote records.
             self.note(self.update_first_unstable(&writer))?;
@@ -167,6 +170,9 @@ impl Log {
             }
             // Older epochs would make the next load believe in older records.
             self.note(self.epochs().truncate_from_start(start))?;
+            if known.signs.was_tiered {
+                self.note(tier_signs::write_tiered(&self.dir(), false))?;
+            }
             *self.tier.lock() = State::default();
         }
         self.dir_health.checkpoints.starts_are_due.store(true, Ordering::Release);
@@ -188,15 +194,30 @@ impl Log {
     /// Returns whether the store may have records beyond this log's end. It outlasts restarts.
     #[doc(hidden)]
     pub fn has_lost_end(&self) -> bool {
-        self.tier.get().has_lost_end
+        self.tier.get().signs.has_lost_end
+    }
+
+    /// Returns whether the log was recovered, and nobody has said since whether it has lost its end.
+    #[doc(hidden)]
+    pub fn has_unchecked_end(&self) -> bool {
+        self.tier.get().signs.has_unchecked_end
+    }
+
+    /// Returns whether the log is tiered, or was when its node last ran.
+    #[doc(hidden)]
+    pub fn was_tiered(&self) -> bool {
+        self.tier.get().signs.was_tiered
     }
 
     #[doc(hidden)]
     pub fn set_lost_end(&self, has_lost_end: bool) -> Result<(), StorageError> {
         if self.has_lost_end() != has_lost_end {
             let _writer = self.open_writer()?;
-            self.note(lost_end::write(&self.dir(), has_lost_end))?;
-            self.tier.lock().has_lost_end = has_lost_end;
+            self.note(tier_signs::write_lost_end(&self.dir(), has_lost_end))?;
+            self.tier.lock().signs.has_lost_end = has_lost_end;
+        }
+        if self.has_unchecked_end() {
+            self.tier.lock().signs.has_unchecked_end = false;
         }
         Ok(())
     }

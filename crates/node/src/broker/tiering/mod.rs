@@ -145,6 +145,7 @@ impl Tiering {
         tasks.spawn(boxed(lists::follow(Arc::clone(&self))));
         tasks.spawn(boxed(deleted_topics::run(Arc::clone(&self))));
         tasks.spawn(boxed(places::follow(Arc::clone(&self))));
+        tasks.spawn(boxed(ownership::renew_while_idle(Arc::clone(&self))));
         let (mut next_round, mut late) = (Instant::now() + self.interval(), BTreeSet::new());
         self.tier.news.wake_all();
         loop {

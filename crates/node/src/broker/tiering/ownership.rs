@@ -2,6 +2,7 @@
 //! dropped from a disk in reliance on it. [`ottla_remote::marker`] has the rules.
 
 pub(super) mod places;
+mod takeover;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,21 +12,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_bucket::Condition;
 use ottla_remote::backup::plan::is_restored;
-use ottla_remote::list::SegmentList;
 use ottla_remote::marker::{self, DeletedTopic, Found, Marker, Note, Notes, Verdict};
 use ottla_remote::records::OWNER_TOPIC;
 use tokio::time::Instant;
 
+use self::takeover::TAKEOVER;
 use super::own_topics::{Cursor, Fetched, OwnTopics};
 use super::{Tiering, locked, new_id, text};
 use crate::common::uuid::Uuid;
 use crate::protocol::batch::Record;
 use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
-const TAKEOVER: &str = "remote.log.storage.takeover";
 const TOPIC_CONFIGS: [(&str, &str); 3] = [("cleanup.policy", "compact"), ("retention.ms", "-1"), ("segment.bytes", "1048576")];
 /// A first claim reads the marker three times, and other brokers may write in between.
 const MAX_LOOKS: usize = 8;
+/// An idle cluster renews its token this often, or each `remote.log.sweep.interval.ms` if that is less.
+const IDLE_RENEWAL_MS: u64 = 600_000;
 
 pub(super) struct Ownership {
     topics: OwnTopics,
@@ -83,6 +85,22 @@ impl Ownership {
             }
         }
         Ok(())
+    }
+}
+
+/// Keeps the token fresh while nothing else does. A block-level image of the cluster looks like a restart,
+/// and only a newer token than its own shows it that the original has gone on.
+pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
+    let mut has_failed = false;
+    loop {
+        let idle = Duration::from_millis(tiering.setting("remote.log.sweep.interval.ms").min(IDLE_RENEWAL_MS));
+        tokio::time::sleep(if has_failed { tiering.interval() } else { idle.max(tiering.interval()) }).await;
+        let leads = tiering.replicas.partition(OWNER_TOPIC, 0).is_ok_and(|partition| partition.is_leader());
+        let renewed = if leads { tiering.owns_bucket().await } else { Ok(()) };
+        if let (Err(cause), true) = (&renewed, has_failed) {
+            tiering.warnings.tell("this cluster cannot confirm that it owns the store", cause);
+        }
+        has_failed = renewed.is_err();
     }
 }
 
@@ -193,35 +211,6 @@ impl Tiering {
             }
         }
         Err(format!("the store does not keep what is written to {}", marker::url(self.storage())))
-    }
-
-    fn takes_over(&self, code: &str) -> bool {
-        // A dynamic code that was used up must not hide a newer one in the properties.
-        [&self.config.current(), self.config.static_config()]
-            .iter()
-            .any(|config| config.value(TAKEOVER).as_str().map(str::trim) == Some(code))
-    }
-
-    /// Fails if another cluster has continued a partition of this one, as the original of an old copy or a
-    /// restored successor has. Readers of the store could not tell the two histories apart.
-    async fn check_store_is_not_ahead(&self) -> Result<(), String> {
-        let image = self.replicas.image();
-        for listed in self.storage().list(None).await.map_err(text)? {
-            if !listed.is_whole || image.topics.topic_by_id(listed.topic_id).is_none() {
-                continue;
-            }
-            let is_ahead = |list: &SegmentList| {
-                list.state(listed.id).is_none() && list.last_finished().is_some_and(|last| last.end_offset < listed.start_offset)
-            };
-            if self.tier.lists.with((listed.topic_id, listed.partition), is_ahead)? {
-                return Err(format!(
-                    "{TAKEOVER} is not obeyed, because another cluster has continued {}-{} in the store from offset {}; bring that \
-                     one back with ottla restore, or give this one a copy of the store without those segments",
-                    listed.topic, listed.partition, listed.start_offset
-                ));
-            }
-        }
-        Ok(())
     }
 
     /// A directory cannot be listed before it is a store, so a cluster that has never claimed one creates it.

@@ -79,7 +79,7 @@ enum Step {
 impl Step {
     fn effect_of_failure(self) -> &'static str {
         match self {
-            Step::Inherit => "the leader has an empty log or has lost its end, and serves nobody until it knows the remote records",
+            Step::Inherit => "the leader may lack its last records, and serves nobody until it knows the remote records",
             Step::Mend => "old records cannot be read",
             Step::Release => "segments stay on the disk",
             Step::Expire => "retention is not applied",
@@ -115,6 +115,8 @@ struct Memory {
     swept_uploads: u64,
     /// The role in which the last sweep was made.
     swept_as: Option<Role>,
+    /// When this leader first asked for the list, while it served nobody.
+    awaits_list_since_ms: Option<u64>,
     /// This leader knows the log start of those before it.
     has_learned_start: bool,
     /// The store is known to have this log start.
@@ -151,7 +153,7 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
         let role = Role::of(&tiering, partition);
         if memory.role.replace(role) != Some(role) {
             (memory.failures, memory.unannounced, memory.missing) = (BTreeMap::new(), None, Vec::new());
-            (memory.has_learned_start, memory.stored_start) = (false, 0);
+            (memory.has_learned_start, memory.stored_start, memory.awaits_list_since_ms) = (false, 0, None);
             let status = PartitionStatus::new(partition.topic_partition().clone());
             *locked(&replica.status) = PartitionStatus { is_leader: role.leader_epoch.is_some(), ..status };
         }

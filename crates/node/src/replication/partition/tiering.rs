@@ -73,17 +73,14 @@ impl<L: ReplicaLog> State<L> {
             };
         }
         let is_clean = self.standing == Standing::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
-        let is_unclean = registration.leader_recovery_state != LeaderRecoveryState::Recovered && registration.replicas.len() > 1;
         // A leader that was paused can read of its successor and of its own return in one change.
-        let has_stayed = self.leading_since.is_some() && !(is_unclean && log.latest_epoch() < Some(registration.leader_epoch));
+        let has_stayed = self.leading_since.is_some() && !(self.is_unclean() && log.latest_epoch() < Some(registration.leader_epoch));
         let is_trusted = is_clean || self.standing == Standing::Compared || has_stayed || registration.leader_epoch == 0;
         let has_tiered =
             || [METADATA_TOPIC, OWNER_TOPIC].iter().any(|name| host.image().topics.topic(name).is_some()) || is_restored(&host.image());
-        let end = log.log_end_offset();
-        // A log that was just rebuilt lacks the markers of the transactions that are open in the store.
-        let is_empty =
-            || log.log_start_offset() == end || (log.local_log_start_offset() == end && (is_unclean || log.last_stable_offset() < end));
-        let must_ask = !is_trusted && (is_empty() || log.has_lost_end()) && has_tiered();
+        // No other replica would show that this one's disk was set back.
+        let is_in_doubt = registration.replicas.len() == 1 && log.has_unchecked_end();
+        let must_ask = !is_trusted && (is_in_doubt || self.seems_short(log)) && has_tiered();
         match must_ask {
             true => Standing::AwaitsStore,
             false if is_clean || self.standing == Standing::Succeeded => Standing::Succeeded,
@@ -91,13 +88,22 @@ impl<L: ReplicaLog> State<L> {
         }
     }
 
+    fn is_unclean(&self) -> bool {
+        self.registration.leader_recovery_state != LeaderRecoveryState::Recovered && self.registration.replicas.len() > 1
+    }
+
+    fn seems_short(&self, log: &L) -> bool {
+        let end = log.log_end_offset();
+        // A log that was just rebuilt lacks the markers of the transactions that are open in the store.
+        let is_rebuilt = log.local_log_start_offset() == end && (self.is_unclean() || log.last_stable_offset() < end);
+        log.log_start_offset() == end || is_rebuilt || log.has_lost_end()
+    }
+
     /// Has the log of a replica that does not lead remember what a restart would make it forget.
     pub(super) fn keep_standing(&self) -> Result<(), StorageError> {
-        let registration = &self.registration;
-        let is_unclean = registration.leader_recovery_state != LeaderRecoveryState::Recovered && registration.replicas.len() > 1;
         match (&self.log, self.standing) {
             (Some(log), Standing::InSync) => log.set_lost_end(false),
-            (Some(log), Standing::AwaitsStore) if is_unclean => log.set_lost_end(true),
+            (Some(log), Standing::AwaitsStore) if self.is_unclean() => log.set_lost_end(true),
             _ => Ok(()),
         }
     }
@@ -108,6 +114,12 @@ impl Partition {
     /// [`Partition::lead_after`].
     pub(crate) fn awaits_store(&self) -> bool {
         self.state().standing == Standing::AwaitsStore
+    }
+
+    /// Returns whether the log itself suggests that the store has records beyond it.
+    pub(crate) fn seems_short(&self) -> bool {
+        let state = self.state();
+        state.log.as_ref().is_none_or(|log| state.seems_short(log))
     }
 
     /// Returns whether an earlier leader may have moved the log start without this one.

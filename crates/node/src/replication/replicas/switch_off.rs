@@ -34,10 +34,11 @@ impl Replicas {
     /// Gives a log its topic's `config`, or has it drain.
     pub(super) fn switch_tiering(&self, log: &Log, config: Option<TierConfig>, has_followers: bool, has_led: bool) {
         let (name, Some(remote)) = (log.topic_partition(), self.tiers.remote.get()) else { return self.set_tier_config(log, config) };
-        let is_off = config.is_none() && has_followers && (log.is_tiered() || may_be_switched_off(&self.host.image(), &name.topic));
+        let is_off = config.is_none() && has_followers && (log.was_tiered() || may_be_switched_off(&self.host.image(), &name.topic));
         // A log that is whole now may be about to continue after the store.
         let may_drain = is_off && (log.is_tiered() || log.relies_on_store());
-        // Without the config only an earlier start shows it, which a stale checkpoint can feign.
+        // A log of Apache Kafka has no sign. Then only an earlier start shows it, which a stale checkpoint
+        // can feign.
         let was_tiered = is_off || (config.is_none() && has_followers && log.relies_on_store());
         let is_shortened = was_tiered && log.local_log_start_offset() > 0;
         let has_changed = {

@@ -13,7 +13,8 @@ use std::time::UNIX_EPOCH;
 use ottla_remote::marker::Note;
 use tokio::time::sleep;
 
-use super::{State, TAKEOVER, Tiering};
+use super::takeover::TAKEOVER;
+use super::{State, Tiering};
 use crate::common::uuid::Uuid;
 use crate::metadata::image::{BrokerRegistration, MetadataImage};
 

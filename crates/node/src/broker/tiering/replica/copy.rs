@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use ottla_log::internal::tier::{Aborted, LocalSegment, SegmentUpload, TierConfig};
-use ottla_remote::list::Span;
 use ottla_remote::records::SegmentState;
 use ottla_remote::{AbortedTxn, RemoteError, SegmentData, SegmentMetadata};
 
@@ -153,7 +152,7 @@ impl Round<'_> {
         self.catch_up().await?;
         let offsets = self.history.local_log_start_offset..due.min(self.highest_remote_offset) + 1;
         let spans = self.trusted(|view| view.covering(offsets))?.unwrap_or_default();
-        let (found, outcome) = self.confirm(&spans).await;
+        let (found, outcome) = tiering.confirm(&spans).await;
         // A new replica begins after the segment before the local start, so that one must be whole.
         if let Some(last) = spans[..found].iter().rfind(|span| span.end_offset == span.segment.end_offset) {
             self.log.confirm_remote(&self.history, last.end_offset.min(due));
@@ -169,10 +168,6 @@ impl Round<'_> {
         }
         self.look()?;
         outcome.map_err(text)
-    }
-
-    pub(super) async fn confirm(&self, spans: &[Span]) -> (usize, Result<(), RemoteError>) {
-        self.tiering.confirm(spans).await
     }
 }
 

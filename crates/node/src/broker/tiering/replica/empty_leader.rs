@@ -29,11 +29,12 @@ impl Round<'_> {
         // The metadata here is about to follow the partition's, which wakes this task.
         let Some(leader_epoch) = self.role.leader_epoch else { return Ok(()) };
         let (tiering, partition) = (self.tiering, Arc::clone(&self.replica.partition));
-        timeout(LIST_PATIENCE, tiering.tier.lists.ready(key_of(&partition))).await.map_err(|_| not_ready())?;
-        let turn = tiering.limits.elections.turn(SEARCHES).await;
-        self.catch_up().await?;
-        drop(turn);
-        let inheritance = if self.log.has_lost_end() || self.view(|view| view.inheritance(leader_epoch, &[]).is_some())? {
+        let seems_short =
+            if partition.seems_short() { self.read_list().await.map(|()| true)? } else { self.check_end(leader_epoch).await? };
+        let unchanged = Inheritance { log_start_offset: self.history.log_start_offset, end: None };
+        let inheritance = if !seems_short {
+            unchanged
+        } else if self.log.has_lost_end() || self.view(|view| view.inheritance(leader_epoch, &[]).is_some())? {
             // The list may have lost records too, and nothing in it would show that.
             let (unlisted, starts) = self.search_store().await.map_err(advice)?;
             self.inheritance(leader_epoch, &unlisted, &starts).await.map_err(advice)?
@@ -45,11 +46,43 @@ impl Round<'_> {
             // it. This only catches a crash between the creation of a log and that of its sign.
             self.inheritance(leader_epoch, &unlisted, &starts).await.map_err(advice)?
         } else {
-            Inheritance { log_start_offset: self.history.log_start_offset, end: None }
+            unchanged
         };
         tiering.limits.on_disk(move || partition.lead_after(leader_epoch, inheritance).map_err(|code| text(code.message()))).await?;
         self.again_in(0);
         Ok(())
+    }
+
+    async fn read_list(&mut self) -> Result<(), String> {
+        let tiering = self.tiering;
+        timeout(LIST_PATIENCE, tiering.tier.lists.ready(key_of(&self.replica.partition))).await.map_err(|_| not_ready())?;
+        let _turn = tiering.limits.elections.turn(SEARCHES).await;
+        self.catch_up().await
+    }
+
+    /// Returns whether the list has records beyond a recovered log that seems whole. Nearly every such log
+    /// is, so it does not wait for ever for a list whose brokers are down.
+    async fn check_end(&mut self, leader_epoch: i32) -> Result<bool, String> {
+        let now_ms = self.now_ms();
+        let since_ms = *self.memory.awaits_list_since_ms.get_or_insert(now_ms);
+        if let Err(cause) = self.read_list().await {
+            if !self.is_due(since_ms + LIST_PATIENCE.as_millis() as u64) {
+                return Err(cause);
+            }
+            let name = self.replica.partition.topic_partition();
+            let effect = format!("{name}: its only replica was not stopped cleanly, and leads without comparing its end with the uploads");
+            self.tiering.warnings.tell(&effect, &format!("{cause}; if its disk was set back, stop it before offsets are used twice"));
+            return Ok(false);
+        }
+        let end = self.history.log_end_offset;
+        let own_epoch = self.log.epoch_of(end - 1);
+        let last = self.view(|view| view.inheritance(leader_epoch, &[]))?;
+        let is_short = last.is_some_and(|(_, last)| last.end_offset >= end && last.leader_epochs.last().map(|it| it.0) >= own_epoch);
+        if is_short {
+            let log = Arc::clone(&self.log);
+            self.tiering.limits.on_disk(move || log.set_lost_end(true).map_err(text)).await?;
+        }
+        Ok(is_short)
     }
 
     /// Returns the whole segments that the list does not have as finished, and the stored log starts.
@@ -148,6 +181,6 @@ impl Round<'_> {
         let first = View { log_start_offset: first, local_log_start_offset: end, ..view }.proven_log_start_offset().unwrap_or(first);
         let lack = || format!("the store has offsets up to {}, but lacks some from {first} to {}", last.end_offset, end - 1);
         let spans = view.covering(first..end).ok_or_else(lack)?;
-        self.confirm(&spans).await.1.map_err(text).map(|()| true)
+        self.tiering.confirm(&spans).await.1.map_err(text).map(|()| true)
     }
 }

@@ -143,7 +143,7 @@ impl Round<'_> {
         let known_start = self.replica.partition.isr_log_start_offset().map_err(|code| code.message())?;
         let is_known = known_start >= self.history.log_start_offset.min(segment.end_offset + 1);
         let Some(others) = self.trusted(|view| view.replacements(segment))?.filter(|_| is_known) else { return Ok(false) };
-        Ok(self.confirm(&others).await.1.is_ok())
+        Ok(self.tiering.confirm(&others).await.1.is_ok())
     }
 
     async fn relist_if_foreign(&self, segment: &SegmentMetadata) -> Result<(), String> {

@@ -85,7 +85,7 @@ impl Round<'_> {
             let stored = tiering.storage().read(&spans[at].segment, start, end, 1, true).await.map_err(text)?;
             if stored.is_some_and(|batches| !batches.records.is_empty()) {
                 tiering.check_store(false).await?;
-                self.confirm(&spans).await.1.map_err(text)?;
+                tiering.confirm(&spans).await.1.map_err(text)?;
                 let log = Arc::clone(&self.log);
                 tiering.limits.on_disk(move || log.shed_before(end).map_err(text)).await?;
                 let name = self.replica.partition.topic_partition();
