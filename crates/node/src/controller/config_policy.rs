@@ -4,7 +4,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::internal::unapplied::{applying_broker, is_reference};
+use ottla_log::internal::unapplied::applying_broker;
 use ottla_remote::records::is_own_topic;
 use ottla_wire::internal::java::trim;
 
@@ -109,7 +109,8 @@ impl Controller {
             let after = self.configs_of(&ConfigResource::broker(id));
             for before in current.iter().map(|&id| self.configs_of(&ConfigResource::broker(id))).filter(|before| *before != after) {
                 for (config, risk) in self.risks([own, before, cluster], [own, after, cluster]) {
-                    let advice = format!("Broker {id} has that default; set {config} on the topic first.");
+                    let advice =
+                        format!("Broker {id} has that default; first give it that of the topic's brokers, or set {config} on the topic.");
                     self.check_risk(topic, &config, &risk).map_err(|refusal| refusal.with_advice(&advice))?;
                 }
             }
@@ -177,8 +178,9 @@ impl Controller {
         let is_added = |policy: &str| !policy.is_empty() && old.split(',').all(|had| trim(had) != policy);
         let (keeps_all, keeps_less) = match name {
             CLEANUP_POLICY => (new.is_empty(), new.split(',').map(trim).any(is_added)),
-            // Retention would count from the producers' timestamps, which may be old.
-            TIMESTAMP_TYPE => (new == "LogAppendTime", new != "LogAppendTime" && (old == "LogAppendTime" || is_reference(old))),
+            // Retention would count from the producers' timestamps, which may be old. A reference or a
+            // misspelt type may stand for either.
+            TIMESTAMP_TYPE => (new == "LogAppendTime", new != "LogAppendTime" && old != "CreateTime"),
             _ => (limit(new) == Some(u64::MAX), limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX)),
         };
         if is_unknown(after) || (is_unknown(before) && !keeps_all) {

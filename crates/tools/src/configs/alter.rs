@@ -79,7 +79,7 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
             continue;
         }
         if resource_type == ConfigResourceType::Broker && !session.compat() {
-            for warning in changes.set.iter().filter_map(|(config, value)| unapplied::warning(name, config, value)) {
+            for warning in changes.set.keys().filter_map(|config| unapplied::warning(name, config, &changes.set)) {
                 session.warn(format_args!("{warning}"));
             }
         }

@@ -424,12 +424,16 @@ impl DynamicConfig {
     /// Logs the warnings that the publication of a first `image` would.
     pub(crate) fn mention_all(&self, image: &MetadataImage) {
         for (resource, set) in image.configs.iter() {
-            set.iter().for_each(|(name, text)| self.mention(resource, name, text));
+            self.mention(resource, set);
         }
     }
 
+    fn mention(&self, resource: &ConfigResource, set: &Properties) {
+        set.iter().for_each(|(name, text)| self.mention_one(resource, name, text, set));
+    }
+
     /// Logs a warning if this program does not know the config or ignores it, once for each config.
-    fn mention(&self, resource: &ConfigResource, name: &str, text: &str) {
+    fn mention_one(&self, resource: &ConfigResource, name: &str, text: &str, set: &Properties) {
         let definition = match resource.type_ {
             ConfigResourceType::Topic => config::topic().get(name),
             ConfigResourceType::Group => config::group().get(name),
@@ -447,7 +451,7 @@ impl DynamicConfig {
             None if super::is_known(name) => None,
             None => Some(super::unknown_config(name)),
         };
-        let unapplied = unapplied::warning(&resource.name, name, text).filter(|_| resource.type_ == ConfigResourceType::Broker);
+        let unapplied = (resource.type_ == ConfigResourceType::Broker).then(|| unapplied::warning(&resource.name, name, set)).flatten();
         let Some((key, said)) = unapplied.map(|said| (said.clone(), said)).or(said.map(|said| (name.to_owned(), said))) else { return };
         if self.mentioned.lock().unwrap_or_else(PoisonError::into_inner).insert(key) {
             let (kind, resource) = (resource.type_.name(), &resource.name);
@@ -470,8 +474,8 @@ impl Publisher for DynamicConfig {
             }
         }
         for resource in delta.changed_configs() {
-            for (name, text) in image.configs.resource(resource).into_iter().flat_map(|set| set.iter()) {
-                self.mention(resource, name, text);
+            if let Some(set) = image.configs.resource(resource) {
+                self.mention(resource, set);
             }
         }
     }
