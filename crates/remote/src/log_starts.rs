@@ -4,11 +4,15 @@
 //! Each start is the name of an object below `ottla/log-starts/`, where Apache Kafka does not look. No
 //! name is used for two starts, so a late write cannot undo a newer one, and none needs a condition.
 
+use std::collections::BTreeSet;
+
 use ottla_wire::common::uuid::Uuid;
 
 use crate::error::RemoteError;
 use crate::segment::SegmentMetadata;
 use crate::storage::RemoteStorage;
+
+const FOLDER: &str = "log-starts/";
 
 /// Says that the records before `offset` are deleted, unless their epoch is above `epoch`. After an
 /// unclean election, a later leader may have given the same offsets to new records.
@@ -45,7 +49,7 @@ pub struct LogStarts {
 }
 
 fn topic_folder(storage: &RemoteStorage, topic_id: Uuid) -> String {
-    storage.own_key(&format!("log-starts/{topic_id}/"))
+    storage.own_key(&format!("{FOLDER}{topic_id}/"))
 }
 
 impl LogStarts {
@@ -82,19 +86,50 @@ impl LogStarts {
         self.starts.iter().any(|start| start.epoch > last_epoch && start.offset <= segment.end_offset)
     }
 
+    fn key(&self, storage: &RemoteStorage, start: LogStart) -> String {
+        format!("{}{}/{}", topic_folder(storage, self.topic_id), self.partition, start.name(self.topic_id, self.partition))
+    }
+
+    async fn put(&self, storage: &RemoteStorage, start: LogStart) -> Result<(), RemoteError> {
+        let key = self.key(storage, start);
+        storage.bucket().put(&key, format!("{}\n", start.offset).into()).await?;
+        storage.bucket().head(&key).await?;
+        Ok(())
+    }
+
     /// Stores a start, and deletes those that it makes needless. The caller must own the store.
     pub async fn add(self, storage: &RemoteStorage, epoch: i32, offset: i64) -> Result<(), RemoteError> {
-        let (new, folder) = (LogStart { epoch, offset }, topic_folder(storage, self.topic_id));
-        let key = |start: LogStart| format!("{folder}{}/{}", self.partition, start.name(self.topic_id, self.partition));
-        storage.bucket().put(&key(new), format!("{offset}\n").into()).await?;
-        storage.bucket().head(&key(new)).await?;
+        let new = LogStart { epoch, offset };
+        self.put(storage, new).await?;
         for &old in self.starts.iter().filter(|old| **old != new && new.implies(**old)) {
             // One that stays does no harm, and goes with the next start.
-            if storage.bucket().delete(&key(old)).await.is_err() {
+            if storage.bucket().delete(&self.key(storage, old)).await.is_err() {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// Makes a start the only one, for a cluster that takes the store over.
+    pub async fn replace(self, storage: &RemoteStorage, epoch: i32, offset: i64) -> Result<(), RemoteError> {
+        let new = LogStart { epoch, offset };
+        if offset > 0 && !self.starts.contains(&new) {
+            self.put(storage, new).await?;
+        }
+        for &old in self.starts.iter().filter(|old| **old != new) {
+            storage.bucket().delete(&self.key(storage, old)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the topic's id and the number of each partition that has a start.
+    pub async fn partitions(storage: &RemoteStorage) -> Result<BTreeSet<(Uuid, i32)>, RemoteError> {
+        let root = storage.own_key(FOLDER);
+        let partition_in = |key: &str| {
+            let mut parts = key.strip_prefix(&root)?.split('/');
+            Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+        };
+        Ok(storage.bucket().list(&root).await?.iter().filter_map(|object| partition_in(&object.key)).collect())
     }
 
     /// Returns whether any partition of a topic has a start.

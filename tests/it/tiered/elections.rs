@@ -48,7 +48,7 @@ fn offsets(tiered: &Tiered, topic: &str) -> (i64, i64) {
     (tiered.offset(topic, EARLIEST), tiered.offset(topic, -1))
 }
 
-fn stored_starts(tiered: &Tiered) -> Vec<i64> {
+pub(super) fn stored_starts(tiered: &Tiered) -> Vec<i64> {
     let names = files(&tiered.store().join("ottla/log-starts"));
     names.iter().filter_map(|path| path.file_name()?.to_str()?.split('-').nth(1)?.parse().ok()).collect()
 }
@@ -216,23 +216,38 @@ fn a_lost_end_shows_after_a_kill_before_the_first_checkpoint() {
 }
 
 #[test]
-fn the_only_replica_continues_after_the_store_when_its_disk_was_set_back() {
+fn the_only_replica_follows_the_store_when_its_disk_was_set_back() {
     let mut tiered = Tiered::start(1, &[]);
-    tiered.create("t", "1", &[KEEPS_ALL]);
-    tiered.produce("t", 0..15);
-    tiered.take(1).kill();
-    let (log, snapshot) = (tiered.data(1).join("t-0"), tiered.dir.path().join("snapshot"));
-    copy_dir(&log, &snapshot);
+    let topics = ["longer", "cut", "expired"];
+    for topic in topics {
+        tiered.create(topic, "1", &[KEEPS_ALL]);
+        tiered.produce(topic, 0..15);
+    }
+    stop(&mut tiered, 1);
+    let snapshot = tiered.dir.path().join("snapshot");
+    copy_dir(&tiered.data(1), &snapshot);
     tiered.start_node(1);
-    tiered.produce("t", 15..35);
-    tiered.await_offset("t", LATEST_TIERED, 29);
-    tiered.take(1).kill();
-    lose(&tiered, &["t-0"]);
-    copy_dir(&snapshot, &log);
-    std::fs::write(tiered.data(1).join("recovery-point-offset-checkpoint"), "0\n0\n").expect("written");
+    for topic in ["longer", "expired"] {
+        tiered.produce(topic, 15..35);
+        tiered.await_offset(topic, LATEST_TIERED, 29);
+    }
+    tiered.await_offset("cut", LATEST_TIERED, 9);
+    assert_eq!([tiered.delete_records("cut", 5), tiered.delete_records("expired", 32)], [ErrorCode::None; 2]);
+    tiered.await_remote_segments("expired", &[]);
+    stop(&mut tiered, 1);
+
+    // The list stays, as if another broker had it.
+    for log in topics.map(|topic| format!("{topic}-0")) {
+        lose(&tiered, &[&log]);
+        copy_dir(&snapshot.join(&log), &tiered.data(1).join(&log));
+    }
+    for name in ["recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "replication-offset-checkpoint"] {
+        std::fs::copy(snapshot.join(name), tiered.data(1).join(name)).expect("copied");
+    }
     tiered.start_node(1);
-    assert_eq!(offsets(&tiered, "t"), (0, 30));
-    tiered.assert_has("t", 0..30);
+    assert_eq!([offsets(&tiered, "longer"), offsets(&tiered, "expired")], [(0, 30), (32, 32)]);
+    tiered.assert_has("longer", 0..30);
+    tiered.await_offset("cut", EARLIEST, 5);
 }
 
 #[test]

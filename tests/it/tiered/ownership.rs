@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use ottla::protocol::error_code::ErrorCode;
 use ottla_remote::{RemoteStorage, marker};
 
+use super::elections::stored_starts;
 use super::fixture::{EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_until};
 use super::restore::fixture::{BACKUP, COMPACTED, Clients, await_backup, stated};
 use crate::broker::copy_dir;
@@ -34,8 +36,7 @@ fn a_second_cluster_loses_until_the_operator_gives_it_the_store() {
     second.create("t", "1", &[]);
     second.produce("t", 0..35);
     assert_loses(&second, &first, "belongs to another cluster");
-    let log = second.log(1);
-    second.alter_brokers(log.split_whitespace().find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
+    take_over(&second);
     second.await_offset("t", EARLIEST_LOCAL, 50);
     assert_loses(&first, &first, "belongs to another cluster");
     first.assert_has("t", 20..55);
@@ -93,8 +94,7 @@ fn a_copy_at_the_same_address_and_path_leaves_the_store_alone_until_the_operator
     tiered.delete_records("t", 20);
     tiered.await_log(1, "takeover=moved-");
     assert!(contents() == before);
-    let log = tiered.log(1);
-    tiered.alter_brokers(log.split_whitespace().find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
+    take_over(&tiered);
     tiered.await_remote_segments("t", &[20, 30]);
 }
 
@@ -189,8 +189,8 @@ fn a_lost_key_costs_no_record_once_it_is_back() {
     tiered.assert_has("t", 0..25);
 }
 
-/// Copies the node's directory, lets the node go on, and then asks the copy to take the store over.
-fn take_over_with_old_copy(tiered: &mut Tiered, go_on: impl Fn(&Tiered)) {
+/// Copies the node's directory, lets the node go on, and then starts the copy in its place.
+fn start_old_copy(tiered: &mut Tiered, go_on: impl Fn(&Tiered)) {
     tiered.take(1).terminate();
     let copy = tiered.dir.path().join("copy");
     copy_dir(&tiered.data(1), &copy);
@@ -200,6 +200,11 @@ fn take_over_with_old_copy(tiered: &mut Tiered, go_on: impl Fn(&Tiered)) {
     tiered.configure(1, &[&format!("log.dirs={}", copy.display()), RENEWS_SOON]);
     tiered.start_node(1);
     tiered.await_log(1, "such as a clone");
+}
+
+/// Sets the config that the log advises.
+pub(super) fn take_over(tiered: &Tiered) {
+    tiered.await_log(1, "remote.log.storage.takeover=");
     let log = tiered.log(1);
     tiered.alter_brokers(log.split_whitespace().find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
 }
@@ -214,35 +219,60 @@ fn an_old_copy_cannot_take_over_a_store_that_its_original_has_continued() {
         if uploaded > 0 {
             tiered.await_offset("t", LATEST_TIERED, uploaded - 1);
         }
-        take_over_with_old_copy(&mut tiered, |tiered| {
+        start_old_copy(&mut tiered, |tiered| {
             tiered.produce("t", records..55);
             tiered.await_offset("t", LATEST_TIERED, 49);
         });
-        tiered.await_log(1, &format!("has continued t-0 in the store from offset {uploaded}"));
+        take_over(&tiered);
+        tiered.await_log(1, &format!("has continued t-0 in the store near offset {uploaded}"));
         assert_eq!(tiered.remote_segments("t"), [0, 10, 20, 30, 40]);
     }
 }
 
 #[test]
 fn an_old_copy_cannot_take_over_the_newer_backup_of_a_compacted_topic() {
-    let mut tiered = Tiered::start(1, &[&BACKUP[..], &[RENEWS_SOON]].concat());
-    tiered.fill("first", "1");
-    tiered.create("state", "1", &COMPACTED);
-    let write = |tiered: &Tiered, numbers, end| {
-        Clients::of(tiered.bootstrap()).write("state", numbers, true);
-        await_backup(tiered, "", |it| stated(it, "state").end == end);
-    };
-    write(&tiered, 0..5, 6);
-    take_over_with_old_copy(&mut tiered, |tiered| {
-        write(tiered, 5..10, 12);
+    // The copy is shorter than the backup, or longer with other records.
+    for (own, offset) in [(0..0, 6), (100..120, 12)] {
+        let mut tiered = Tiered::start(1, &[&BACKUP[..], &[RENEWS_SOON]].concat());
+        tiered.fill("first", "1");
+        tiered.create("state", "1", &COMPACTED);
+        let write = |tiered: &Tiered, numbers, end| {
+            Clients::of(tiered.bootstrap()).write("state", numbers, true);
+            await_backup(tiered, "", |it| stated(it, "state").end == end);
+        };
+        write(&tiered, 0..5, 6);
+        start_old_copy(&mut tiered, |tiered| {
+            write(tiered, 5..10, 12);
+            await_renewal(tiered);
+        });
+        if !own.is_empty() {
+            Clients::of(tiered.bootstrap()).write("state", own, true);
+        }
+        take_over(&tiered);
+        tiered.await_log(1, &format!("has continued state-0 in the store near offset {offset}"));
+
+        let log = tiered.log(1);
+        let folder = log.split_whitespace().find(|word| word.contains("backup/logs/")).expect("the advice");
+        std::fs::remove_dir_all(folder.trim_start_matches("file://")).expect("removed");
+        tiered.await_log(1, "takes the store over");
+    }
+}
+
+#[test]
+fn a_takeover_leaves_no_deletion_of_the_other_cluster_behind() {
+    let mut tiered = Tiered::start(1, &["remote.log.delete.delay.ms=3600000", RENEWS_SOON]);
+    tiered.fill("t", "1");
+    assert_eq!(tiered.delete_records("t", 5), ErrorCode::None);
+    start_old_copy(&mut tiered, |tiered| {
+        assert_eq!(tiered.delete_records("t", 25), ErrorCode::None);
         await_renewal(tiered);
     });
-    tiered.await_log(1, "has continued state-0 in the store from offset 6");
-
-    let log = tiered.log(1);
-    let folder = log.split_whitespace().find(|word| word.contains("backup/logs/")).expect("the advice");
-    std::fs::remove_dir_all(folder.trim_start_matches("file://")).expect("removed");
+    take_over(&tiered);
     tiered.await_log(1, "takes the store over");
+    assert_eq!(stored_starts(&tiered), [5]);
+    tiered.produce("t", 35..45);
+    tiered.await_offset("t", EARLIEST_LOCAL, 40);
+    tiered.assert_has("t", 5..45);
 }
 
 fn await_renewal(tiered: &Tiered) {
@@ -276,5 +306,5 @@ fn records_can_be_deleted_before_the_first_upload_has_made_the_store() {
     let tiered = Tiered::start(1, &[]);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..5);
-    wait_until("the deletion is confirmed", || tiered.delete_records("t", 3) == ottla::protocol::error_code::ErrorCode::None);
+    wait_until("the deletion is confirmed", || tiered.delete_records("t", 3) == ErrorCode::None);
 }

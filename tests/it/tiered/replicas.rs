@@ -150,7 +150,7 @@ fn the_only_replica_waits_for_the_store_after_it_has_lost_its_log() {
     std::fs::write(tiered.store(), "").expect("written");
     tiered.start_node(1);
     tiered.produce("empty", 0..1);
-    tiered.await_log(1, "the leader has an empty log");
+    tiered.await_log(1, "the leader may lack its last records");
     // OFFSET_OUT_OF_RANGE would reset the consumer.
     assert_eq!(tiered.node(1).connect().fetch("t", 0, 20).error_code, ErrorCode::NotLeaderOrFollower.code());
     tiered.alter("given-up", "remote.storage.enable=false,remote.log.delete.on.disable=true");

@@ -285,12 +285,7 @@ impl LogLoader<'_> {
         if is_short {
             tier_signs::write_lost_end(self.dir(), true)?;
         }
-        let was_tiered = self.has(TIERED);
-        Ok(Signs {
-            has_lost_end: is_short || self.has(LOST_END),
-            was_tiered,
-            has_unchecked_end: was_tiered && !self.options.had_clean_shutdown,
-        })
+        Ok(Signs { has_lost_end: is_short || self.has(LOST_END), was_tiered: self.has(TIERED) })
     }
 
     /// Replaces a lost snapshot at the first segment of a log that may be tiered. No batch here shows

@@ -18,8 +18,6 @@ pub(super) const TIERED: &str = "tiered";
 pub(super) struct Signs {
     pub(super) has_lost_end: bool,
     pub(super) was_tiered: bool,
-    /// The log was tiered and was not closed, as in a snapshot of a running machine's disk.
-    pub(super) has_unchecked_end: bool,
 }
 
 pub(super) fn write_lost_end(dir: &Path, has_lost_end: bool) -> Result<(), StorageError> {

@@ -49,10 +49,6 @@ pub trait ReplicaLog {
         false
     }
     #[doc(hidden)]
-    fn has_unchecked_end(&self) -> bool {
-        false
-    }
-    #[doc(hidden)]
     fn set_lost_end(&self, _has_lost_end: bool) -> Result<(), StorageError> {
         Ok(())
     }
@@ -97,10 +93,6 @@ impl ReplicaLog for Log {
 
     fn has_lost_end(&self) -> bool {
         self.has_lost_end()
-    }
-
-    fn has_unchecked_end(&self) -> bool {
-        self.has_unchecked_end()
     }
 
     fn set_lost_end(&self, has_lost_end: bool) -> Result<(), StorageError> {

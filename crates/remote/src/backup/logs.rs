@@ -334,11 +334,42 @@ pub async fn partitions(store: &Store) -> Result<BTreeSet<(Uuid, i32)>> {
     Ok(named.collect())
 }
 
-/// Returns the offset after the last record in a partition's backup, and the address of its folder.
-pub async fn end_of_backup(store: &Store, topic_id: Uuid, partition: i32) -> Result<(i64, String)> {
-    let folder = folder(topic_id, partition);
-    let newest = store.newest::<Index>(&indexes_among(&store.list(&folder).await?)).await?;
-    Ok((newest.sound.map_or(0, |(_, index)| index.end_offset), store.url(&folder)))
+/// How the backup of a partition ends.
+pub struct End {
+    /// The address of its folder.
+    pub folder: String,
+    /// The offset after the last batch.
+    pub offset: i64,
+    /// The highest leader epoch in which a broker has written to it.
+    pub writer_epoch: i32,
+    last_batch: Option<BatchHeader>,
+}
+
+impl End {
+    pub async fn load(store: &Store, topic_id: Uuid, partition: i32) -> Result<End> {
+        let folder = folder(topic_id, partition);
+        let names = store.list(&folder).await?;
+        let epoch_in = |name: &String| name.strip_prefix(&folder)?.split('-').next()?.parse().ok();
+        let (_, index) = store.newest::<Index>(&indexes_among(&names)).await?.sound.unwrap_or_default();
+        let last_part = index.part(store, index.pieces.len().saturating_sub(usize::from(index.tail.is_empty()))).await?;
+        let last_batch = Batches::new(&last_part).map_while(|batch| batch.ok()).last().map(|batch| *batch.header());
+        Ok(End {
+            writer_epoch: names.iter().filter_map(epoch_in).max().unwrap_or(-1),
+            folder: store.url(&folder),
+            offset: index.end_offset,
+            last_batch,
+        })
+    }
+
+    /// Returns whether a log has another batch at the last offset. `batches` are the log's from there on.
+    pub fn differs_from(&self, batches: &[u8]) -> bool {
+        let own = Batches::new(batches).map_while(|batch| batch.ok()).next().filter(|batch| batch.header().base_offset < self.offset);
+        let (Some(own), Some(last)) = (own, &self.last_batch) else { return false };
+        // Compaction changes none of these, and the time only together with the count.
+        let identity = |it: &BatchHeader| (it.base_offset, it.next_offset(), it.partition_leader_epoch, it.producer_id);
+        let own = own.header();
+        identity(own) != identity(last) || (own.record_count == last.record_count && own.max_timestamp != last.max_timestamp)
+    }
 }
 
 pub(super) async fn delete_topic(store: &Store, topic_id: Uuid) -> Result<()> {

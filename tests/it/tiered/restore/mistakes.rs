@@ -1,10 +1,11 @@
 //! Wrong commands and wrong clusters change nothing.
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore, serve, stated, succeeded,
-    try_restore,
+    BACKUP, COMPACTED, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore, restore_and_start, row, serve,
+    stated, succeeded, try_restore,
 };
 use crate::tiered::fixture::{Tiered, wait_until};
+use crate::tiered::ownership::take_over;
 
 #[test]
 fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
@@ -110,4 +111,22 @@ fn a_node_that_is_formatted_with_the_restored_id_keeps_off_the_backup() {
     for cluster in [id.to_string().as_str(), report["oldClusterId"].as_str().expect("an id")] {
         assert_eq!(stated(&restore(&tiered, &format!("--dry-run --of-cluster {cluster}")), "t"), 0..10);
     }
+}
+
+#[test]
+fn a_restored_cluster_takes_its_bucket_back_and_deletes_what_had_expired_before() {
+    let mut tiered = Tiered::start(1, &[&BACKUP[..], &["remote.log.delete.delay.ms=3600000"]].concat());
+    tiered.fill("t", "1");
+    assert_eq!(tiered.delete_records("t", 35), ottla::protocol::error_code::ErrorCode::None);
+    await_backup(&tiered, "", |it| row(it, "t", 0)["startOffset"] == 35);
+    lose_disks(&mut tiered, &[1]);
+    tiered.configure(1, &["remote.log.sweep.interval.ms=200"]);
+    let report = restore_and_start(&mut tiered, &[1]);
+    await_backup(&tiered, "", |it| it["oldClusterId"] != report["oldClusterId"]);
+
+    restore(&tiered, &format!("--data {}", tiered.data(9).display()));
+    take_over(&tiered);
+    tiered.await_log(1, "takes the store over");
+    tiered.alter_brokers("remote.log.delete.delay.ms=0");
+    tiered.await_remote_segments("t", &[]);
 }

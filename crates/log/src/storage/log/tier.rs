@@ -197,12 +197,6 @@ impl Log {
         self.tier.get().signs.has_lost_end
     }
 
-    /// Returns whether the log was recovered, and nobody has said since whether it has lost its end.
-    #[doc(hidden)]
-    pub fn has_unchecked_end(&self) -> bool {
-        self.tier.get().signs.has_unchecked_end
-    }
-
     /// Returns whether the log is tiered, or was when its node last ran.
     #[doc(hidden)]
     pub fn was_tiered(&self) -> bool {
@@ -215,9 +209,6 @@ impl Log {
             let _writer = self.open_writer()?;
             self.note(tier_signs::write_lost_end(&self.dir(), has_lost_end))?;
             self.tier.lock().signs.has_lost_end = has_lost_end;
-        }
-        if self.has_unchecked_end() {
-            self.tier.lock().signs.has_unchecked_end = false;
         }
         Ok(())
     }

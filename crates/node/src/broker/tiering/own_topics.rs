@@ -198,20 +198,26 @@ impl OwnTopics {
 
     /// Returns the earliest or the latest offset, as ListOffsets does.
     pub(super) async fn offset(&self, topic: &TopicImage, index: i32, timestamp: i64) -> Result<i64, String> {
+        self.epoch_and_offset(topic, index, timestamp).await.map(|(_, offset)| offset)
+    }
+
+    /// As [`OwnTopics::offset`], with the offset's leader epoch or -1.
+    pub(super) async fn epoch_and_offset(&self, topic: &TopicImage, index: i32, timestamp: i64) -> Result<(i32, i64), String> {
         if let Some(partition) = self.led(topic, index) {
             let log = partition.check_disk().and_then(|()| partition.leader_log(-1)).map_err(|code| refusal(topic, index, code))?;
-            return match timestamp {
-                LATEST_TIMESTAMP if partition.knows_committed_offsets() => Ok(log.high_watermark()),
-                LATEST_TIMESTAMP => Err(refusal(topic, index, ErrorCode::OffsetNotAvailable)),
-                _ => Ok(log.log_start_offset()),
+            let offset = match timestamp {
+                LATEST_TIMESTAMP if partition.knows_committed_offsets() => log.high_watermark(),
+                LATEST_TIMESTAMP => return Err(refusal(topic, index, ErrorCode::OffsetNotAvailable)),
+                _ => log.log_start_offset(),
             };
+            return Ok((log.epoch_of(offset).unwrap_or(-1), offset));
         }
         let current_leader_epoch = leader_epoch(topic, index);
         let partitions = vec![ListOffsetsPartition { partition_index: index, current_leader_epoch, timestamp, ..Default::default() }];
         let topics = vec![ListOffsetsTopic { name: topic.name.clone(), partitions, ..Default::default() }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
         let result = self.call(topic, index, &request).await?.topics.pop().and_then(|mut it| it.partitions.pop());
-        answered(topic, index, result.map(|it| (it.error_code, it.offset)))
+        answered(topic, index, result.map(|it| (it.error_code, (it.leader_epoch, it.offset))))
     }
 
     /// Reads partitions that have the same leader, and returns a result for each.
@@ -308,9 +314,9 @@ fn leader_epoch(topic: &TopicImage, index: i32) -> i32 {
     topic.partition(index).map_or(-1, |it| it.leader_epoch)
 }
 
-fn answered(topic: &TopicImage, index: i32, code_and_offset: Option<(i16, i64)>) -> Result<i64, String> {
-    match code_and_offset {
-        Some((0, offset)) => Ok(offset),
+fn answered<T>(topic: &TopicImage, index: i32, code_and_result: Option<(i16, T)>) -> Result<T, String> {
+    match code_and_result {
+        Some((0, result)) => Ok(result),
         other => Err(refusal(topic, index, other.map_or(ErrorCode::UnknownServerError, |it| ErrorCode::from_code(it.0)))),
     }
 }

@@ -203,7 +203,7 @@ impl Tiering {
                              broker config {TAKEOVER}={code}"
                         ));
                     }
-                    self.check_store_is_not_ahead().await?;
+                    self.prepare_takeover().await?;
                     tracing::warn!("this cluster takes the store over, as {TAKEOVER} asks, although {url} {reason}");
                     self.note_places(state).await?;
                     self.claim(state, condition).await?;

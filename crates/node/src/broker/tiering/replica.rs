@@ -117,6 +117,8 @@ struct Memory {
     swept_as: Option<Role>,
     /// When this leader first asked for the list, while it served nobody.
     awaits_list_since_ms: Option<u64>,
+    /// The log may be from a snapshot of the disk, and so lack a later start.
+    may_be_set_back: bool,
     /// This leader knows the log start of those before it.
     has_learned_start: bool,
     /// The store is known to have this log start.

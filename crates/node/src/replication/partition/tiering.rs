@@ -79,8 +79,8 @@ impl<L: ReplicaLog> State<L> {
         let has_tiered =
             || [METADATA_TOPIC, OWNER_TOPIC].iter().any(|name| host.image().topics.topic(name).is_some()) || is_restored(&host.image());
         // No other replica would show that this one's disk was set back.
-        let is_in_doubt = registration.replicas.len() == 1 && log.has_unchecked_end();
-        let must_ask = !is_trusted && (is_in_doubt || self.seems_short(log)) && has_tiered();
+        let is_alone = registration.replicas.len() == 1;
+        let must_ask = !is_trusted && (is_alone || self.seems_short(log)) && has_tiered();
         match must_ask {
             true => Standing::AwaitsStore,
             false if is_clean || self.standing == Standing::Succeeded => Standing::Succeeded,

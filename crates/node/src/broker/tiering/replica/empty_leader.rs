@@ -60,9 +60,13 @@ impl Round<'_> {
         self.catch_up().await
     }
 
-    /// Returns whether the list has records beyond a recovered log that seems whole. Nearly every such log
-    /// is, so it does not wait for ever for a list whose brokers are down.
+    /// Returns whether the list knows of records beyond the log of an only replica. Nearly every such log is
+    /// whole, so it does not wait for ever for a list whose brokers are down.
     async fn check_end(&mut self, leader_epoch: i32) -> Result<bool, String> {
+        // A snapshot was either taken while the broker ran, or lacks the epoch of its next run. Between two
+        // runs lies one epoch without a leader.
+        let has_missed_a_run = self.log.latest_epoch().is_none_or(|latest| latest < leader_epoch - 2);
+        self.memory.may_be_set_back |= has_missed_a_run || self.tiering.replicas.log_dirs().previous_broker_epoch() < 0;
         let now_ms = self.now_ms();
         let since_ms = *self.memory.awaits_list_since_ms.get_or_insert(now_ms);
         if let Err(cause) = self.read_list().await {
@@ -70,14 +74,15 @@ impl Round<'_> {
                 return Err(cause);
             }
             let name = self.replica.partition.topic_partition();
-            let effect = format!("{name}: its only replica was not stopped cleanly, and leads without comparing its end with the uploads");
+            let effect = format!("{name}: its only replica leads without comparing its end with the uploads");
             self.tiering.warnings.tell(&effect, &format!("{cause}; if its disk was set back, stop it before offsets are used twice"));
             return Ok(false);
         }
         let end = self.history.log_end_offset;
         let own_epoch = self.log.epoch_of(end - 1);
-        let last = self.view(|view| view.inheritance(leader_epoch, &[]))?;
-        let is_short = last.is_some_and(|(_, last)| last.end_offset >= end && last.leader_epochs.last().map(|it| it.0) >= own_epoch);
+        let (last, deleted_below) = self.view(|view| (view.inheritance(leader_epoch, &[]), view.list.deleted_below()))?;
+        let goes_on = |last: &SegmentMetadata| last.end_offset >= end && last.leader_epochs.last().map(|it| it.0) >= own_epoch;
+        let is_short = deleted_below > end || last.is_some_and(|(_, last)| goes_on(&last));
         if is_short {
             let log = Arc::clone(&self.log);
             self.tiering.limits.on_disk(move || log.set_lost_end(true).map_err(text)).await?;

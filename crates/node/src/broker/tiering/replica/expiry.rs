@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_remote::SegmentMetadata;
+use ottla_remote::backup::plan::is_restored;
 use ottla_remote::list::{Garbage, Retention};
 use ottla_remote::records::SegmentState;
 
@@ -155,6 +156,8 @@ impl Round<'_> {
     /// Deletes objects that the list does not have, such as those that a deposed leader wrote late.
     pub(super) async fn sweep(&mut self) -> Result<(), String> {
         let (abandoned_uploads, had_segments) = self.view(|view| (view.list.abandoned_uploads(), !view.list.topic().is_empty()))?;
+        // A restored cluster lists no segment that had expired before.
+        let had_segments = had_segments || (self.history.log_start_offset > 0 && is_restored(&self.tiering.replicas.image()));
         // The last leader may not have got to its sweep, and a list that was cut does not show what it lost.
         if abandoned_uploads != self.memory.swept_uploads || (had_segments && self.memory.swept_as != Some(self.role)) {
             self.plan_sweep();

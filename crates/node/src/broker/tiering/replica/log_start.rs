@@ -6,6 +6,7 @@ impl Round<'_> {
     pub(super) async fn share_log_start(&mut self) -> Result<(), String> {
         if !self.memory.has_learned_start {
             self.memory.has_learned_start = self.learn_log_start().await?;
+            self.memory.may_be_set_back &= !self.memory.has_learned_start;
         }
         // DeleteRecords may have failed to store it, or an earlier leader ran Apache Kafka.
         let start = self.history.log_start_offset;
@@ -19,14 +20,18 @@ impl Round<'_> {
     /// has all.
     async fn learn_log_start(&mut self) -> Result<bool, String> {
         let (tiering, replica) = (self.tiering, self.replica);
-        if !replica.partition.may_have_missed_start() || self.view(|view| view.list.topic().is_empty())? {
+        if !(self.memory.may_be_set_back || replica.partition.may_have_missed_start()) || self.view(|view| view.list.topic().is_empty())? {
             return Ok(true);
         }
         let turn = tiering.limits.searches.turn(SEARCHES).await;
-        let start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
-        drop(turn);
+        let mut start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
         if start > self.history.log_start_offset {
             tiering.check_store(false).await?;
+            // It may have been another cluster's start, which a takeover has removed meanwhile.
+            start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
+        }
+        drop(turn);
+        if start > self.history.log_start_offset {
             self.raise_log_start(start.min(self.log.high_watermark()), "an earlier leader's deletion").await?;
         }
         let has_all = start <= self.history.log_start_offset;
