@@ -244,15 +244,28 @@ async fn configs_that_a_cluster_cannot_follow_are_accepted_with_a_warning() {
     let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "2"));
     for (words, warning) in [
         ("--broker-defaults|--add-config|min.insync.replicas=${env:KEEP}", "keeps no eligible leader replicas"),
-        ("--broker-defaults|--add-config|log.retention.ms=${env:KEEP}", "Apache Kafka's brokers ignore log.retention.ms"),
+        ("--broker-defaults|--add-config|log.retention.ms=${env:KEEP}", "Apache Kafka's brokers cannot resolve log.retention.ms"),
         ("--broker|1|--add-config|unclean.leader.election.enable=false", "only while node 1 is the active controller"),
         ("--broker|01|--add-config|log.retention.ms=-1", "set it for broker 1"),
     ] {
         let output = at(&broker, &format!("kafka-configs|--alter|{words}")).output().await;
         assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains(warning), "{output:?}");
     }
-    let provider = "config.providers=env,config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider";
-    let words = format!("kafka-configs|--alter|--broker-defaults|--add-config|{provider},log.retention.bytes=${{env:KEEP}}");
-    let output = at(&broker, &words).output().await;
-    assert!(output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("Apache"), "{output:?}");
+}
+
+#[tokio::test]
+async fn the_tool_judges_a_reference_by_the_providers_that_are_stored() {
+    let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "2"));
+    let alter = async |words: &str| {
+        let output = at(&broker, &format!("kafka-configs|--alter|{words}")).output().await;
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    let provider = |name: &str| {
+        format!("config.providers={name},config.providers.{name}.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider")
+    };
+    assert_eq!(alter(&format!("--broker-defaults|--add-config|{}", provider("env"))).await, "");
+    assert_eq!(alter("--broker-defaults|--add-config|log.retention.bytes=${env:KEEP}").await, "");
+    assert!(alter(&format!("--broker|1|--add-config|{}", provider("other"))).await.contains("add env to it"));
+    assert!(alter(&format!("--broker-defaults|--add-config|{}", provider("other"))).await.contains("no longer resolve"));
 }

@@ -109,8 +109,14 @@ impl Controller {
             let after = self.configs_of(&ConfigResource::broker(id));
             for before in current.iter().map(|&id| self.configs_of(&ConfigResource::broker(id))).filter(|before| *before != after) {
                 for (config, risk) in self.risks([own, before, cluster], [own, after, cluster]) {
-                    let advice =
-                        format!("Broker {id} has that default; first give it that of the topic's brokers, or set {config} on the topic.");
+                    // A topic's value is judged for every broker, so only one that keeps all is sure to pass.
+                    let value = match config.as_str() {
+                        CLEANUP_POLICY => "=[]",
+                        TIMESTAMP_TYPE => "=LogAppendTime",
+                        "retention.ms" | "retention.bytes" => "=-1",
+                        _ => "",
+                    };
+                    let advice = format!("Broker {id} has that default; set {config}{value} on the topic first.");
                     self.check_risk(topic, &config, &risk).map_err(|refusal| refusal.with_advice(&advice))?;
                 }
             }

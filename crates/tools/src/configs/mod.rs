@@ -18,6 +18,7 @@ mod options;
 mod pairs;
 mod quotas;
 mod scram;
+mod unapplied;
 
 use std::io::Write;
 

@@ -14,15 +14,15 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use ottla_log::internal::unapplied::{self, is_reference};
+use ottla_log::internal::unapplied::is_reference;
 use ottla_wire::internal::Collect;
 use tokio::sync::watch;
 
+use super::mentions::Mentions;
 use super::references::{self, resolved};
 use super::{BrokerConfig, Endpoint, stand_ins};
 use crate::broker::access::settings::OF_AUTHORIZER;
 use crate::common::properties::BEYOND_KAFKA;
-use crate::controller::validation_backup;
 use crate::metadata::config::{self, ConfigError, UpdateMode, synonyms};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -102,9 +102,7 @@ pub(super) struct Snapshot {
 pub struct DynamicConfig {
     static_config: Arc<BrokerConfig>,
     snapshot: watch::Sender<Arc<Snapshot>>,
-    /// The configs without effect that were already mentioned in the log, so that each is mentioned
-    /// only once.
-    mentioned: Mutex<BTreeSet<String>>,
+    mentions: Mentions,
     last_update: Mutex<LastUpdate>,
     lacks_timestamp_type: AtomicBool,
     has_lacked_timestamp_type: AtomicBool,
@@ -120,7 +118,7 @@ impl DynamicConfig {
         DynamicConfig {
             static_config,
             snapshot: watch::Sender::new(Arc::new(snapshot)),
-            mentioned: Mutex::default(),
+            mentions: Mentions::default(),
             last_update: Mutex::default(),
             lacks_timestamp_type: AtomicBool::new(false),
             has_lacked_timestamp_type: AtomicBool::new(false),
@@ -423,40 +421,7 @@ fn refused(reason: &str) -> ConfigError {
 impl DynamicConfig {
     /// Logs the warnings that the publication of a first `image` would.
     pub(crate) fn mention_all(&self, image: &MetadataImage) {
-        for (resource, set) in image.configs.iter() {
-            self.mention(resource, set);
-        }
-    }
-
-    fn mention(&self, resource: &ConfigResource, set: &Properties) {
-        set.iter().for_each(|(name, text)| self.mention_one(resource, name, text, set));
-    }
-
-    /// Logs a warning if this program does not know the config or ignores it, once for each config.
-    fn mention_one(&self, resource: &ConfigResource, name: &str, text: &str, set: &Properties) {
-        let definition = match resource.type_ {
-            ConfigResourceType::Topic => config::topic().get(name),
-            ConfigResourceType::Group => config::group().get(name),
-            ConfigResourceType::ClientMetrics => config::client_metrics().get(name),
-            ConfigResourceType::Broker if validation_backup::is_backup(resource) => return,
-            ConfigResourceType::Broker => super::definition(name),
-            ConfigResourceType::BrokerLogger => return,
-        };
-        // The warning does not contain the value of an unknown config, which may be a secret.
-        let said = match definition {
-            Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => {
-                Some(format!("{name}={text} is invalid and is ignored{}", stand_ins::remark(stand_ins::of_topic_config(name))))
-            }
-            Some(definition) => definition.no_effect(text).map(|reason| format!("{name}={text} has no effect: {reason}")),
-            None if super::is_known(name) => None,
-            None => Some(super::unknown_config(name)),
-        };
-        let unapplied = (resource.type_ == ConfigResourceType::Broker).then(|| unapplied::warning(&resource.name, name, set)).flatten();
-        let Some((key, said)) = unapplied.map(|said| (said.clone(), said)).or(said.map(|said| (name.to_owned(), said))) else { return };
-        if self.mentioned.lock().unwrap_or_else(PoisonError::into_inner).insert(key) {
-            let (kind, resource) = (resource.type_.name(), &resource.name);
-            tracing::warn!(kind, resource, "{said}");
-        }
+        self.mentions.tell(image, image.configs.iter().map(|(resource, _)| resource));
     }
 }
 
@@ -473,11 +438,7 @@ impl Publisher for DynamicConfig {
                 tracing::warn!("{name}={} {advice}", new.long(name));
             }
         }
-        for resource in delta.changed_configs() {
-            if let Some(set) = image.configs.resource(resource) {
-                self.mention(resource, set);
-            }
-        }
+        self.mentions.tell(image, delta.changed_configs());
     }
 }
 

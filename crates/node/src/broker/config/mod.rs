@@ -13,6 +13,7 @@ pub(crate) mod endpoint;
 mod group_bounds;
 mod listeners;
 mod log_config;
+mod mentions;
 mod metrics;
 mod prefixes;
 mod references;

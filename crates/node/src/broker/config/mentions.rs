@@ -1,0 +1,78 @@
+//! Logs warnings about stored configs that are unknown, have no effect, or that some nodes cannot follow.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+
+use ottla_log::internal::unapplied;
+
+use super::stand_ins;
+use crate::controller::validation_backup;
+use crate::metadata::config;
+use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+
+/// What the log has said already.
+#[derive(Debug, Default)]
+pub(super) struct Mentions {
+    /// Each config is mentioned once, because thousands of topics may have it.
+    ignored: Mutex<BTreeSet<String>>,
+    /// Each broker's name with a warning that still applies.
+    unapplied: Mutex<BTreeSet<(String, String)>>,
+}
+
+impl Mentions {
+    pub(super) fn tell<'a>(&self, image: &MetadataImage, changed: impl IntoIterator<Item = &'a ConfigResource>) {
+        let mut has_broker = false;
+        for resource in changed {
+            has_broker |= is_of_broker(resource);
+            for (name, text) in image.configs.resource(resource).into_iter().flat_map(|set| set.iter()) {
+                self.tell_if_ignored(resource, name, text);
+            }
+        }
+        if has_broker {
+            self.tell_unapplied(image);
+        }
+    }
+
+    /// It looks at all brokers, because a change of the defaults concerns each.
+    fn tell_unapplied(&self, image: &MetadataImage) {
+        let (none, mut current) = (BTreeMap::new(), BTreeSet::new());
+        let defaults = image.configs.resource(&ConfigResource::broker_default()).map_or(&none, |set| set);
+        for (resource, set) in image.configs.iter().filter(|(resource, _)| is_of_broker(resource)) {
+            current.extend(unapplied::warnings(&resource.name, set, defaults).into_iter().map(|warning| (resource.name.clone(), warning)));
+        }
+        let mut told = self.unapplied.lock().unwrap_or_else(PoisonError::into_inner);
+        for (resource, warning) in current.difference(&told) {
+            tracing::warn!(kind = ConfigResourceType::Broker.name(), resource, "{warning}");
+        }
+        *told = current;
+    }
+
+    fn tell_if_ignored(&self, resource: &ConfigResource, name: &str, text: &str) {
+        let definition = match resource.type_ {
+            ConfigResourceType::Topic => config::topic().get(name),
+            ConfigResourceType::Group => config::group().get(name),
+            ConfigResourceType::ClientMetrics => config::client_metrics().get(name),
+            ConfigResourceType::Broker if validation_backup::is_backup(resource) => return,
+            ConfigResourceType::Broker => super::definition(name),
+            ConfigResourceType::BrokerLogger => return,
+        };
+        // The warning does not contain the value of an unknown config, which may be a secret.
+        let said = match definition {
+            Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => {
+                Some(format!("{name}={text} is invalid and is ignored{}", stand_ins::remark(stand_ins::of_topic_config(name))))
+            }
+            Some(definition) => definition.no_effect(text).map(|reason| format!("{name}={text} has no effect: {reason}")),
+            None if super::is_known(name) => None,
+            None => Some(super::unknown_config(name)),
+        };
+        let Some(said) = said else { return };
+        if self.ignored.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned()) {
+            let (kind, resource) = (resource.type_.name(), &resource.name);
+            tracing::warn!(kind, resource, "{said}");
+        }
+    }
+}
+
+fn is_of_broker(resource: &ConfigResource) -> bool {
+    resource.type_ == ConfigResourceType::Broker && !validation_backup::is_backup(resource)
+}
