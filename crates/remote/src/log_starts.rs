@@ -122,6 +122,14 @@ impl LogStarts {
         Ok(())
     }
 
+    /// Deletes the starts that a partition in this leader epoch cannot have stored.
+    pub async fn delete_after_epoch(self, storage: &RemoteStorage, epoch: i32) -> Result<(), RemoteError> {
+        for &start in self.starts.iter().filter(|start| start.epoch > epoch) {
+            storage.bucket().delete(&self.key(storage, start)).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the topic's id and the number of each partition that has a start.
     pub async fn partitions(storage: &RemoteStorage) -> Result<BTreeSet<(Uuid, i32)>, RemoteError> {
         let root = storage.own_key(FOLDER);

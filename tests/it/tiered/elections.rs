@@ -219,9 +219,9 @@ fn a_lost_end_shows_after_a_kill_before_the_first_checkpoint() {
 fn the_only_replica_follows_the_store_when_its_disk_was_set_back() {
     let mut tiered = Tiered::start(1, &[]);
     let topics = ["longer", "cut", "expired"];
-    for topic in topics {
+    for (topic, records) in topics.into_iter().zip([15, 8, 15]) {
         tiered.create(topic, "1", &[KEEPS_ALL]);
-        tiered.produce(topic, 0..15);
+        tiered.produce(topic, 0..records);
     }
     stop(&mut tiered, 1);
     let snapshot = tiered.dir.path().join("snapshot");
@@ -231,7 +231,6 @@ fn the_only_replica_follows_the_store_when_its_disk_was_set_back() {
         tiered.produce(topic, 15..35);
         tiered.await_offset(topic, LATEST_TIERED, 29);
     }
-    tiered.await_offset("cut", LATEST_TIERED, 9);
     assert_eq!([tiered.delete_records("cut", 5), tiered.delete_records("expired", 32)], [ErrorCode::None; 2]);
     tiered.await_remote_segments("expired", &[]);
     stop(&mut tiered, 1);

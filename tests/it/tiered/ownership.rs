@@ -7,7 +7,7 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla_remote::{RemoteStorage, marker};
 
 use super::elections::stored_starts;
-use super::fixture::{EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_until};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_until};
 use super::restore::fixture::{BACKUP, COMPACTED, Clients, await_backup, stated};
 use crate::broker::copy_dir;
 
@@ -206,7 +206,7 @@ fn start_old_copy(tiered: &mut Tiered, go_on: impl Fn(&Tiered)) {
 pub(super) fn take_over(tiered: &Tiered) {
     tiered.await_log(1, "remote.log.storage.takeover=");
     let log = tiered.log(1);
-    tiered.alter_brokers(log.split_whitespace().find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
+    tiered.alter_brokers(log.split([' ', ';', '\n']).find(|word| word.starts_with("remote.log.storage.takeover=")).expect("the advice"));
 }
 
 #[test]
@@ -307,4 +307,33 @@ fn records_can_be_deleted_before_the_first_upload_has_made_the_store() {
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..5);
     wait_until("the deletion is confirmed", || tiered.delete_records("t", 3) == ErrorCode::None);
+}
+
+#[test]
+fn a_takeover_does_not_wait_for_ever_for_an_empty_leader_that_waits_for_it() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.fill("t", "1");
+    assert_eq!(tiered.delete_records("t", 5), ErrorCode::None);
+    tiered.take(1).terminate();
+    for lost in ["t-0", "__remote_log_owner-0"] {
+        std::fs::remove_dir_all(tiered.data(1).join(lost)).expect("removed");
+    }
+    tiered.start_node(1);
+    take_over(&tiered);
+    tiered.await_log(1, "takes the store over");
+    assert_eq!(tiered.offset("t", EARLIEST), 5);
+    tiered.assert_has("t", 5..30);
+}
+
+#[test]
+fn a_deletion_does_not_hide_that_another_cluster_has_continued_a_partition() {
+    let mut tiered = Tiered::start(1, &[]);
+    tiered.fill("t", "1");
+    start_old_copy(&mut tiered, |tiered| {
+        tiered.produce("t", 35..45);
+        tiered.await_offset("t", LATEST_TIERED, 39);
+    });
+    assert_eq!(tiered.delete_records("t", 32), ErrorCode::KafkaStorageError);
+    take_over(&tiered);
+    tiered.await_log(1, "has continued t-0 in the store near offset 30");
 }

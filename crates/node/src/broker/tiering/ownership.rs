@@ -49,6 +49,8 @@ struct State {
     /// push the marker's token out of the topic.
     unwritten: Option<Uuid>,
     renewed_at: Option<Instant>,
+    /// The code of the last takeover, and the time of its first attempt.
+    takeover: Option<(String, Instant)>,
 }
 
 fn note_in(record: Record) -> Note {
@@ -195,7 +197,7 @@ impl Tiering {
                 (Verdict::Ours, _) if state.renewed_at.is_some_and(|at| at.elapsed() < self.interval()) => return Ok(()),
                 (Verdict::Ours, Found::Marker(marker)) if state.unwritten == Some(marker.token) => state.unwritten = None,
                 (Verdict::Ours | Verdict::Free, _) => self.claim(state, condition).await?,
-                (Verdict::Foreign { reason, code }, _) => {
+                (Verdict::Foreign { reason, code }, found) => {
                     let url = marker::url(self.storage());
                     if !self.takes_over(&code) {
                         return Err(format!(
@@ -203,7 +205,9 @@ impl Tiering {
                              broker config {TAKEOVER}={code}"
                         ));
                     }
-                    self.prepare_takeover().await?;
+                    let asked_at = state.takeover.take().filter(|(asked, _)| *asked == code).map_or_else(Instant::now, |(_, at)| at);
+                    state.takeover = Some((code, asked_at));
+                    self.prepare_takeover(&found, asked_at).await?;
                     tracing::warn!("this cluster takes the store over, as {TAKEOVER} asks, although {url} {reason}");
                     self.note_places(state).await?;
                     self.claim(state, condition).await?;

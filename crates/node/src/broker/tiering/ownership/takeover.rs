@@ -1,9 +1,13 @@
 //! Lets an operator give the store to this cluster, unless that would destroy records which only the store
 //! has.
 
+use std::time::Duration;
+
 use ottla_remote::LogStarts;
 use ottla_remote::backup::{Store, logs};
 use ottla_remote::list::SegmentList;
+use ottla_remote::marker::{self, Found};
+use tokio::time::Instant;
 
 use super::Tiering;
 use crate::broker::tiering::own_topics::{Cursor, Fetched};
@@ -14,6 +18,8 @@ use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 pub(super) const TAKEOVER: &str = "remote.log.storage.takeover";
+/// Longer than an election, or the comparison of an only replica with the list.
+const LEADER_PATIENCE: Duration = Duration::from_secs(20);
 
 impl Tiering {
     pub(super) fn takes_over(&self, code: &str) -> bool {
@@ -25,21 +31,40 @@ impl Tiering {
 
     /// Fails if another cluster has continued a partition of this one, as the original of an old copy or a
     /// restored successor has. Then takes back that cluster's deletions.
-    pub(super) async fn prepare_takeover(&self) -> Result<(), String> {
+    pub(super) async fn prepare_takeover(&self, found: &Found, asked_at: Instant) -> Result<(), String> {
         let image = self.replicas.image();
-        self.check_segments_are_not_ahead(&image).await?;
+        self.check_segments_are_not_ahead(&image, asked_at).await?;
         self.check_backups_are_not_ahead(&image).await?;
-        self.store_own_log_starts(&image).await
+        self.store_own_log_starts(&image, found, asked_at).await
+    }
+
+    /// Returns the epoch and the offset of a log's start, or `None` if its leader has kept the takeover
+    /// waiting. That may never end, because an empty leader waits for the store's owner.
+    async fn own_log_start(&self, topic: &TopicImage, partition: i32, asked_at: Instant) -> Result<Option<(i32, i64)>, String> {
+        match self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await {
+            Ok(start) => Ok(Some(start)),
+            Err(cause) if asked_at.elapsed() < LEADER_PATIENCE => Err(waits(cause)),
+            Err(cause) => {
+                let effect = "the takeover cannot compare a partition with the store, so it keeps a clone's records and deletions there";
+                self.warnings.tell(effect, &cause);
+                Ok(None)
+            }
+        }
     }
 
     /// Readers of the store could not tell the two histories apart.
-    async fn check_segments_are_not_ahead(&self, image: &MetadataImage) -> Result<(), String> {
+    async fn check_segments_are_not_ahead(&self, image: &MetadataImage, asked_at: Instant) -> Result<(), String> {
         for listed in self.storage().list(None).await.map_err(text)? {
-            let Some(topic) = topic_with(image, listed.topic_id, listed.partition).filter(|_| listed.is_whole) else { continue };
+            let Some((topic, leader_epoch)) = partition_in(image, listed.topic_id, listed.partition) else { continue };
             let end_of = |list: &SegmentList| list.last_finished().map_or(0, |last| last.end_offset + 1);
             let is_beyond = |list: &SegmentList| list.state(listed.id).is_none() && end_of(list) <= listed.start_offset;
-            if self.tier.lists.with((listed.topic_id, listed.partition), is_beyond)?
-                && self.ownership.topics.offset(topic, listed.partition, EARLIEST_TIMESTAMP).await? <= listed.start_offset
+            if !listed.is_whole || !self.tier.lists.with((listed.topic_id, listed.partition), is_beyond)? {
+                continue;
+            }
+            // A restored cluster lists no segment that had expired before.
+            let segment = self.storage().describe(&listed).await.map_err(text)?;
+            if segment.leader_epochs.last().is_some_and(|&(epoch, _)| epoch > leader_epoch)
+                || self.own_log_start(topic, listed.partition, asked_at).await?.is_some_and(|(_, start)| start <= segment.end_offset)
             {
                 return Err(refusal(topic, listed.partition, listed.start_offset, "those segments"));
             }
@@ -52,10 +77,11 @@ impl Tiering {
     async fn check_backups_are_not_ahead(&self, image: &MetadataImage) -> Result<(), String> {
         let (topics, store) = (&self.ownership.topics, Store::new(self.storage().clone()));
         for (topic_id, partition) in logs::partitions(&store).await.map_err(text)? {
-            let Some(topic) = topic_with(image, topic_id, partition).filter(|it| !topic_name::is_internal(&it.name)) else { continue };
+            let known = partition_in(image, topic_id, partition).filter(|(topic, _)| !topic_name::is_internal(&topic.name));
+            let Some((topic, leader_epoch)) = known else { continue };
             let backup = logs::End::load(&store, topic_id, partition).await.map_err(text)?;
-            let end = topics.offset(topic, partition, LATEST_TIMESTAMP).await?;
-            let mut is_foreign = backup.offset > end || topic.partition(partition).is_some_and(|it| it.leader_epoch < backup.writer_epoch);
+            let end = topics.offset(topic, partition, LATEST_TIMESTAMP).await.map_err(waits)?;
+            let mut is_foreign = backup.offset > end || backup.writer_epoch > leader_epoch;
             if !is_foreign && backup.offset > 0 {
                 let own = topics.fetch(topic, &[Cursor::at(partition, backup.offset - 1)], false).await?.swap_remove(0)?;
                 is_foreign = matches!(own, Fetched::Records { bytes, .. } if backup.differs_from(&bytes));
@@ -68,19 +94,32 @@ impl Tiering {
     }
 
     /// Another cluster's start would delete this one's records, as soon as the marker is this one's.
-    async fn store_own_log_starts(&self, image: &MetadataImage) -> Result<(), String> {
-        for (topic_id, partition) in LogStarts::partitions(self.storage()).await.map_err(text)? {
-            let Some(topic) = topic_with(image, topic_id, partition) else { continue };
-            let (epoch, offset) = self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await?;
-            let starts = LogStarts::read(self.storage(), topic_id, partition).await.map_err(text)?;
-            starts.replace(self.storage(), epoch.max(0), offset).await.map_err(text)?;
+    async fn store_own_log_starts(&self, image: &MetadataImage, found: &Found, asked_at: Instant) -> Result<(), String> {
+        let storage = self.storage();
+        for (topic_id, partition) in LogStarts::partitions(storage).await.map_err(text)? {
+            let Some((topic, leader_epoch)) = partition_in(image, topic_id, partition) else { continue };
+            let starts = LogStarts::read(storage, topic_id, partition).await.map_err(text)?;
+            // Another broker has been quicker, so leaders may be storing newer starts already.
+            if marker::read(storage).await.map_err(text)?.0 != *found {
+                break;
+            }
+            match self.own_log_start(topic, partition, asked_at).await? {
+                Some((epoch, offset)) => starts.replace(storage, epoch.max(0), offset).await.map_err(text)?,
+                None => starts.delete_after_epoch(storage, leader_epoch).await.map_err(text)?,
+            }
         }
         Ok(())
     }
 }
 
-fn topic_with(image: &MetadataImage, id: Uuid, partition: i32) -> Option<&TopicImage> {
-    image.topics.topic_by_id(id).filter(|topic| topic.partition(partition).is_some()).map(|topic| &**topic)
+/// Returns the topic and the leader epoch of a partition that this cluster has.
+fn partition_in(image: &MetadataImage, topic_id: Uuid, partition: i32) -> Option<(&TopicImage, i32)> {
+    let topic = image.topics.topic_by_id(topic_id)?;
+    Some((&**topic, topic.partition(partition)?.leader_epoch))
+}
+
+fn waits(cause: String) -> String {
+    format!("{TAKEOVER} waits for the leader of a partition: {cause}")
 }
 
 fn refusal(topic: &TopicImage, partition: i32, offset: i64, objects: &str) -> String {

@@ -75,7 +75,9 @@ impl Round<'_> {
             }
             let name = self.replica.partition.topic_partition();
             let effect = format!("{name}: its only replica leads without comparing its end with the uploads");
-            self.tiering.warnings.tell(&effect, &format!("{cause}; if its disk was set back, stop it before offsets are used twice"));
+            self.tiering
+                .warnings
+                .tell(&effect, &format!("{cause}; that is harmless unless its disk is from a snapshot, and then stop it at once"));
             return Ok(false);
         }
         let end = self.history.log_end_offset;

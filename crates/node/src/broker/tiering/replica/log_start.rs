@@ -20,10 +20,11 @@ impl Round<'_> {
     /// has all.
     async fn learn_log_start(&mut self) -> Result<bool, String> {
         let (tiering, replica) = (self.tiering, self.replica);
-        if !(self.memory.may_be_set_back || replica.partition.may_have_missed_start()) || self.view(|view| view.list.topic().is_empty())? {
+        if !self.memory.may_be_set_back && (!replica.partition.may_have_missed_start() || self.view(|view| view.list.topic().is_empty())?) {
             return Ok(true);
         }
         let turn = tiering.limits.searches.turn(SEARCHES).await;
+        tiering.create_store_if_unused().await?;
         let mut start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
         if start > self.history.log_start_offset {
             tiering.check_store(false).await?;
