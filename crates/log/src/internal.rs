@@ -22,7 +22,7 @@ pub mod damage {
 
 /// Dynamic broker configs that a cluster accepts but cannot follow.
 pub mod unapplied {
-    pub use crate::metadata::config::unapplied::{PROVIDERS, applying_broker, is_reference, named_providers, warnings};
+    pub use crate::metadata::config::unapplied::{PROVIDERS, applying_broker, is_reference, warnings};
 }
 
 /// What tiered storage exchanges with a log.

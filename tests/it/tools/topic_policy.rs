@@ -240,32 +240,27 @@ async fn enabling_elr_cannot_take_a_topic_below_the_rule() {
 }
 
 #[tokio::test]
-async fn configs_that_a_cluster_cannot_follow_are_accepted_with_a_warning() {
-    let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "2"));
-    for (words, warning) in [
-        ("--broker-defaults|--add-config|min.insync.replicas=${env:KEEP}", "keeps no eligible leader replicas"),
-        ("--broker-defaults|--add-config|log.retention.ms=${env:KEEP}", "Apache Kafka's brokers cannot resolve log.retention.ms"),
-        ("--broker|1|--add-config|unclean.leader.election.enable=false", "only while node 1 is the active controller"),
-        ("--broker|01|--add-config|log.retention.ms=-1", "set it for broker 1"),
-    ] {
-        let output = at(&broker, &format!("kafka-configs|--alter|{words}")).output().await;
-        assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains(warning), "{output:?}");
-    }
-}
-
-#[tokio::test]
-async fn the_tool_judges_a_reference_by_the_providers_that_are_stored() {
-    let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "2"));
+async fn configs_that_some_nodes_may_not_follow_are_accepted_with_a_warning() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = dir.path().join("log");
+    let mut command = with_provider("--ephemeral");
+    let broker =
+        Broker::start_command(command.env("KEEP", "2").env("KAFKA_LOG", "warn").stderr(std::fs::File::create(&log).expect("created")));
     let alter = async |words: &str| {
         let output = at(&broker, &format!("kafka-configs|--alter|{words}")).output().await;
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    let provider = |name: &str| {
-        format!("config.providers={name},config.providers.{name}.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider")
-    };
-    assert_eq!(alter(&format!("--broker-defaults|--add-config|{}", provider("env"))).await, "");
-    assert_eq!(alter("--broker-defaults|--add-config|log.retention.bytes=${env:KEEP}").await, "");
-    assert!(alter(&format!("--broker|1|--add-config|{}", provider("other"))).await.contains("add env to it"));
-    assert!(alter(&format!("--broker-defaults|--add-config|{}", provider("other"))).await.contains("no longer resolve"));
+    for (words, warning) in [
+        ("--broker-defaults|--add-config|min.insync.replicas=${env:KEEP}", "keeps no eligible leader replicas"),
+        ("--broker-defaults|--add-config|min.insync.replicas=${env:KEEP}", "fail on the reference in min.insync.replicas"),
+        ("--broker-defaults|--add-config|log.retention.ms=${env:KEEP}", "fail on the reference in log.retention.ms"),
+        ("--broker|1|--add-config|config.providers=own,config.providers.own.class=FileConfigProvider", "move the providers"),
+        ("--broker|1|--add-config|unclean.leader.election.enable=false", "only while node 1 is the active controller"),
+        ("--broker|01|--add-config|log.retention.ms=-1", "set it for broker 1"),
+    ] {
+        assert_eq!(alter(words).await.matches(warning).count(), 1, "{words}");
+        crate::registry::eventually(warning, || std::fs::read_to_string(&log).ok().filter(|log| log.contains(warning)));
+    }
+    assert_eq!(alter("--broker|1|--add-config|listener.name.plaintext.ssl.key.password=${env:KEEP}").await, "");
 }

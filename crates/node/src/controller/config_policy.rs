@@ -109,15 +109,7 @@ impl Controller {
             let after = self.configs_of(&ConfigResource::broker(id));
             for before in current.iter().map(|&id| self.configs_of(&ConfigResource::broker(id))).filter(|before| *before != after) {
                 for (config, risk) in self.risks([own, before, cluster], [own, after, cluster]) {
-                    // A topic's value is judged for every broker, so only one that keeps all is sure to pass.
-                    let value = match config.as_str() {
-                        CLEANUP_POLICY => "=[]",
-                        TIMESTAMP_TYPE => "=LogAppendTime",
-                        "retention.ms" | "retention.bytes" => "=-1",
-                        _ => "",
-                    };
-                    let advice = format!("Broker {id} has that default; set {config}{value} on the topic first.");
-                    self.check_risk(topic, &config, &risk).map_err(|refusal| refusal.with_advice(&advice))?;
+                    self.check_risk(topic, &config, &risk).map_err(|refusal| refusal.with_advice(&advice_for_move(id, &config)))?;
                 }
             }
         }
@@ -195,8 +187,20 @@ impl Controller {
                 "its {name} cannot change until the controllers' properties have the brokers' {prefix}.{name}"
             )));
         }
+        let old = if old.is_empty() { "an empty list" } else { old };
         keeps_less.then(|| Risk::Loss(format!("its {name} cannot change from {old} to {new}")))
     }
+}
+
+/// A topic's value is judged for every broker, so only one that keeps all records is sure to pass.
+fn advice_for_move(broker: i32, config: &str) -> String {
+    let advice = format!("Broker {broker} has that default; set {config} on the topic first.");
+    let keeps_all = match config {
+        CLEANUP_POLICY => "an empty list",
+        "retention.ms" | "retention.bytes" => "-1",
+        _ => return advice,
+    };
+    format!("{advice} If its present value is refused, {keeps_all} is accepted, but cannot be undone.")
 }
 
 fn broker_id(resource: &ConfigResource) -> Option<i32> {

@@ -6,14 +6,15 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use ottla_log::internal::unapplied;
 use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 
 use super::changes::Changes;
 use super::dead_letters::warn_of_unusable_queue;
 use super::entity::EntityType;
+use super::known;
 use super::options::Request;
-use super::{known, unapplied};
 use crate::client::ClientError;
 use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType};
 use crate::exit::{Exit, Failure};
@@ -65,10 +66,6 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
     if request.asks && !losses::confirm(session, admin, &resources, &ops).await? {
         return Ok(Exit::FAILURE);
     }
-    let mut warnings = BTreeMap::new();
-    for name in names.iter().filter(|_| resource_type == ConfigResourceType::Broker && !session.compat()) {
-        warnings.insert(name.as_str(), unapplied::warnings(admin, name, &changes).await);
-    }
     let alterations = resources.iter().map(|resource| (resource.clone(), ops.clone())).collect_map();
     let mut results = session.with_progress("Changing configs", admin.incremental_alter_configs(&alterations, request.dry_run)).await;
     if resource_type == ConfigResourceType::Group && !session.compat() && results.values().any(Result::is_ok) {
@@ -81,8 +78,11 @@ pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Ch
             outcome.failed(session, name, explained(session, type_, &changes, error))?;
             continue;
         }
-        for warning in warnings.remove(name.as_str()).unwrap_or_default() {
-            session.warn(warning);
+        if resource_type == ConfigResourceType::Broker && !session.compat() {
+            let written = changes.set.iter().chain(&changes.appended);
+            for warning in written.flat_map(|(config, value)| unapplied::warnings(name, config, value)).collect_set() {
+                session.warn(warning);
+            }
         }
         let shown = session.shown(name);
         let text = match before.remove(resource) {

@@ -18,7 +18,6 @@ mod options;
 mod pairs;
 mod quotas;
 mod scram;
-mod unapplied;
 
 use std::io::Write;
 

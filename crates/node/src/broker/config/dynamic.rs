@@ -14,7 +14,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use ottla_log::internal::unapplied::is_reference;
+use ottla_log::internal::unapplied::{PROVIDERS, is_reference};
 use ottla_wire::internal::Collect;
 use tokio::sync::watch;
 
@@ -294,7 +294,7 @@ impl DynamicConfig {
     }
 
     fn config_of(&self, layers: &Layers) -> Result<BrokerConfig, ConfigError> {
-        let entries = layers.iter().flatten().filter(|(name, _)| !name.starts_with(references::PROVIDERS));
+        let entries = layers.iter().flatten().filter(|(name, _)| !name.starts_with(PROVIDERS));
         self.overridden(entries.map(|(name, entry)| (name.clone(), entry.value.clone())).collect(), &texts(layers).each_ref())
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use ottla_log::internal::unapplied;
+use ottla_wire::internal::Collect;
 
 use super::stand_ins;
 use crate::controller::validation_backup;
@@ -15,36 +16,29 @@ use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 pub(super) struct Mentions {
     /// Each config is mentioned once, because thousands of topics may have it.
     ignored: Mutex<BTreeSet<String>>,
-    /// Each broker's name with a warning that still applies.
-    unapplied: Mutex<BTreeSet<(String, String)>>,
+    /// By broker: the warnings that still apply.
+    unapplied: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
 impl Mentions {
     pub(super) fn tell<'a>(&self, image: &MetadataImage, changed: impl IntoIterator<Item = &'a ConfigResource>) {
-        let mut has_broker = false;
         for resource in changed {
-            has_broker |= is_of_broker(resource);
-            for (name, text) in image.configs.resource(resource).into_iter().flat_map(|set| set.iter()) {
-                self.tell_if_ignored(resource, name, text);
+            let configs = || image.configs.resource(resource).into_iter().flat_map(|set| set.iter());
+            configs().for_each(|(name, text)| self.tell_if_ignored(resource, name, text));
+            if resource.type_ == ConfigResourceType::Broker && !validation_backup::is_backup(resource) {
+                let warnings = configs().flat_map(|(name, text)| unapplied::warnings(&resource.name, name, text));
+                self.tell_new(&resource.name, warnings.collect_set());
             }
-        }
-        if has_broker {
-            self.tell_unapplied(image);
         }
     }
 
-    /// It looks at all brokers, because a change of the defaults concerns each.
-    fn tell_unapplied(&self, image: &MetadataImage) {
-        let (none, mut current) = (BTreeMap::new(), BTreeSet::new());
-        let defaults = image.configs.resource(&ConfigResource::broker_default()).map_or(&none, |set| set);
-        for (resource, set) in image.configs.iter().filter(|(resource, _)| is_of_broker(resource)) {
-            current.extend(unapplied::warnings(&resource.name, set, defaults).into_iter().map(|warning| (resource.name.clone(), warning)));
-        }
-        let mut told = self.unapplied.lock().unwrap_or_else(PoisonError::into_inner);
-        for (resource, warning) in current.difference(&told) {
+    fn tell_new(&self, resource: &str, warnings: BTreeSet<String>) {
+        let mut all = self.unapplied.lock().unwrap_or_else(PoisonError::into_inner);
+        let told = all.entry(resource.to_owned()).or_default();
+        for warning in warnings.difference(told) {
             tracing::warn!(kind = ConfigResourceType::Broker.name(), resource, "{warning}");
         }
-        *told = current;
+        *told = warnings;
     }
 
     fn tell_if_ignored(&self, resource: &ConfigResource, name: &str, text: &str) {
@@ -71,8 +65,4 @@ impl Mentions {
             tracing::warn!(kind, resource, "{said}");
         }
     }
-}
-
-fn is_of_broker(resource: &ConfigResource) -> bool {
-    resource.type_ == ConfigResourceType::Broker && !validation_backup::is_backup(resource)
 }

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ottla_log::internal::unapplied::PROVIDERS;
 use ottla_wire::internal::Collect;
 
 use super::{BrokerConfig, definition, is_secret};
@@ -19,7 +20,6 @@ type Properties = BTreeMap<String, String>;
 /// The settings of each provider, such as `class`, by its name.
 type Providers = BTreeMap<String, Properties>;
 
-pub(super) const PROVIDERS: &str = "config.providers";
 const ALLOWED_VARIABLES: &str = "param.allowlist.pattern";
 const ALLOWED_PATHS: &str = "param.allowed.paths";
 
