@@ -122,12 +122,13 @@ impl LogStarts {
         Ok(())
     }
 
-    /// Deletes the starts that a partition in this leader epoch cannot have stored.
-    pub async fn delete_after_epoch(self, storage: &RemoteStorage, epoch: i32) -> Result<(), RemoteError> {
-        for &start in self.starts.iter().filter(|start| start.epoch > epoch) {
-            storage.bucket().delete(&self.key(storage, start)).await?;
-        }
-        Ok(())
+    pub fn has_epoch_above(&self, epoch: i32) -> bool {
+        self.starts.iter().any(|start| start.epoch > epoch)
+    }
+
+    /// Returns the address of their folder, for messages.
+    pub fn url(&self, storage: &RemoteStorage) -> String {
+        storage.bucket().url_of(&format!("{}{}/", topic_folder(storage, self.topic_id), self.partition))
     }
 
     /// Returns the topic's id and the number of each partition that has a start.

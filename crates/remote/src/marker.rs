@@ -183,6 +183,12 @@ impl Notes {
         }
     }
 
+    /// Returns whether a marker that is not this cluster's shows that another one has used the store. One from
+    /// a restore that never started does not, nor one that a cluster without notes may have written itself.
+    pub fn shows_other_writer(&self, found: &Found, cluster_id: &str) -> bool {
+        matches!(found, Found::Marker(it) if !it.store_id.is_zero() && (it.cluster_id != cluster_id || self.store_id.is_some()))
+    }
+
     pub fn judge(&self, found: &Found, cluster_id: &str) -> Verdict {
         const ELSEWHERE: &str = "this broker has another bucket or prefix than its cluster has used";
         let foreign = |reason: String, code: &dyn ToString| Verdict::Foreign { reason, code: code.to_string() };

@@ -310,7 +310,7 @@ fn records_can_be_deleted_before_the_first_upload_has_made_the_store() {
 }
 
 #[test]
-fn a_takeover_does_not_wait_for_ever_for_an_empty_leader_that_waits_for_it() {
+fn a_takeover_does_not_wait_for_an_empty_leader_that_waits_for_it() {
     let mut tiered = Tiered::start(1, &[]);
     tiered.fill("t", "1");
     assert_eq!(tiered.delete_records("t", 5), ErrorCode::None);
@@ -336,4 +336,22 @@ fn a_deletion_does_not_hide_that_another_cluster_has_continued_a_partition() {
     assert_eq!(tiered.delete_records("t", 32), ErrorCode::KafkaStorageError);
     take_over(&tiered);
     tiered.await_log(1, "has continued t-0 in the store near offset 30");
+}
+
+#[test]
+fn a_takeover_does_not_guess_whose_deletion_a_lost_log_has() {
+    let mut tiered = Tiered::start(1, &["remote.log.delete.delay.ms=3600000"]);
+    tiered.fill("t", "1");
+    start_old_copy(&mut tiered, |tiered| assert_eq!(tiered.delete_records("t", 25), ErrorCode::None));
+    tiered.take(1).terminate();
+    std::fs::remove_dir_all(tiered.dir.path().join("copy/t-0")).expect("removed");
+    tiered.start_node(1);
+    take_over(&tiered);
+    tiered.await_log(1, "which brings its deleted records back");
+    assert_eq!(stored_starts(&tiered), [25]);
+
+    let log = tiered.log(1);
+    let folder = log.split([' ', ',']).find(|word| word.contains("log-starts/")).expect("the advice");
+    std::fs::remove_dir_all(folder).expect("removed");
+    tiered.assert_has("t", 0..30);
 }

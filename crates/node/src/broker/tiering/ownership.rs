@@ -49,8 +49,6 @@ struct State {
     /// push the marker's token out of the topic.
     unwritten: Option<Uuid>,
     renewed_at: Option<Instant>,
-    /// The code of the last takeover, and the time of its first attempt.
-    takeover: Option<(String, Instant)>,
 }
 
 fn note_in(record: Record) -> Note {
@@ -205,9 +203,7 @@ impl Tiering {
                              broker config {TAKEOVER}={code}"
                         ));
                     }
-                    let asked_at = state.takeover.take().filter(|(asked, _)| *asked == code).map_or_else(Instant::now, |(_, at)| at);
-                    state.takeover = Some((code, asked_at));
-                    self.prepare_takeover(&found, asked_at).await?;
+                    self.prepare_takeover(&state.notes, &found).await?;
                     tracing::warn!("this cluster takes the store over, as {TAKEOVER} asks, although {url} {reason}");
                     self.note_places(state).await?;
                     self.claim(state, condition).await?;

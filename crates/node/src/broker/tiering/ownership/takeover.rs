@@ -1,13 +1,10 @@
 //! Lets an operator give the store to this cluster, unless that would destroy records which only the store
 //! has.
 
-use std::time::Duration;
-
 use ottla_remote::LogStarts;
 use ottla_remote::backup::{Store, logs};
 use ottla_remote::list::SegmentList;
-use ottla_remote::marker::{self, Found};
-use tokio::time::Instant;
+use ottla_remote::marker::{self, Found, Notes};
 
 use super::Tiering;
 use crate::broker::tiering::own_topics::{Cursor, Fetched};
@@ -18,8 +15,6 @@ use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 pub(super) const TAKEOVER: &str = "remote.log.storage.takeover";
-/// Longer than an election, or the comparison of an only replica with the list.
-const LEADER_PATIENCE: Duration = Duration::from_secs(20);
 
 impl Tiering {
     pub(super) fn takes_over(&self, code: &str) -> bool {
@@ -31,29 +26,22 @@ impl Tiering {
 
     /// Fails if another cluster has continued a partition of this one, as the original of an old copy or a
     /// restored successor has. Then takes back that cluster's deletions.
-    pub(super) async fn prepare_takeover(&self, found: &Found, asked_at: Instant) -> Result<(), String> {
+    pub(super) async fn prepare_takeover(&self, notes: &Notes, found: &Found) -> Result<(), String> {
         let image = self.replicas.image();
-        self.check_segments_are_not_ahead(&image, asked_at).await?;
+        self.check_segments_are_not_ahead(&image).await?;
         self.check_backups_are_not_ahead(&image).await?;
-        self.store_own_log_starts(&image, found, asked_at).await
+        self.store_own_log_starts(&image, found, notes.shows_other_writer(found, &self.ownership.cluster_id)).await
     }
 
-    /// Returns the epoch and the offset of a log's start, or `None` if its leader has kept the takeover
-    /// waiting. That may never end, because an empty leader waits for the store's owner.
-    async fn own_log_start(&self, topic: &TopicImage, partition: i32, asked_at: Instant) -> Result<Option<(i32, i64)>, String> {
-        match self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await {
-            Ok(start) => Ok(Some(start)),
-            Err(cause) if asked_at.elapsed() < LEADER_PATIENCE => Err(waits(cause)),
-            Err(cause) => {
-                let effect = "the takeover cannot compare a partition with the store, so it keeps a clone's records and deletions there";
-                self.warnings.tell(effect, &cause);
-                Ok(None)
-            }
-        }
+    /// Returns whether this broker leads a partition that will continue after all that the store has. It
+    /// answers nobody until the takeover is done.
+    fn has_lost_log(&self, topic: &TopicImage, partition: i32) -> bool {
+        let hosted = self.replicas.partition(&topic.name, partition);
+        hosted.is_ok_and(|it| !it.is_stalled() && it.awaits_store() && it.log().is_ok_and(|log| log.has_lost_end()))
     }
 
     /// Readers of the store could not tell the two histories apart.
-    async fn check_segments_are_not_ahead(&self, image: &MetadataImage, asked_at: Instant) -> Result<(), String> {
+    async fn check_segments_are_not_ahead(&self, image: &MetadataImage) -> Result<(), String> {
         for listed in self.storage().list(None).await.map_err(text)? {
             let Some((topic, leader_epoch)) = partition_in(image, listed.topic_id, listed.partition) else { continue };
             let end_of = |list: &SegmentList| list.last_finished().map_or(0, |last| last.end_offset + 1);
@@ -63,9 +51,11 @@ impl Tiering {
             }
             // A restored cluster lists no segment that had expired before.
             let segment = self.storage().describe(&listed).await.map_err(text)?;
-            if segment.leader_epochs.last().is_some_and(|&(epoch, _)| epoch > leader_epoch)
-                || self.own_log_start(topic, listed.partition, asked_at).await?.is_some_and(|(_, start)| start <= segment.end_offset)
-            {
+            let is_foreign = segment.leader_epochs.last().is_some_and(|&(epoch, _)| epoch > leader_epoch)
+                || (!self.has_lost_log(topic, listed.partition)
+                    && self.ownership.topics.offset(topic, listed.partition, EARLIEST_TIMESTAMP).await.map_err(waits)?
+                        <= segment.end_offset);
+            if is_foreign {
                 return Err(refusal(topic, listed.partition, listed.start_offset, "those segments"));
             }
         }
@@ -94,7 +84,7 @@ impl Tiering {
     }
 
     /// Another cluster's start would delete this one's records, as soon as the marker is this one's.
-    async fn store_own_log_starts(&self, image: &MetadataImage, found: &Found, asked_at: Instant) -> Result<(), String> {
+    async fn store_own_log_starts(&self, image: &MetadataImage, found: &Found, has_other_writer: bool) -> Result<(), String> {
         let storage = self.storage();
         for (topic_id, partition) in LogStarts::partitions(storage).await.map_err(text)? {
             let Some((topic, leader_epoch)) = partition_in(image, topic_id, partition) else { continue };
@@ -103,10 +93,13 @@ impl Tiering {
             if marker::read(storage).await.map_err(text)?.0 != *found {
                 break;
             }
-            match self.own_log_start(topic, partition, asked_at).await? {
-                Some((epoch, offset)) => starts.replace(storage, epoch.max(0), offset).await.map_err(text)?,
-                None => starts.delete_after_epoch(storage, leader_epoch).await.map_err(text)?,
+            if self.has_lost_log(topic, partition) && !has_other_writer && !starts.has_epoch_above(leader_epoch) {
+                continue;
             }
+            let (epoch, offset) = self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await.map_err(|cause| {
+                format!("{}; if its disk is lost, remove {}, which brings its deleted records back", waits(cause), starts.url(storage))
+            })?;
+            starts.replace(storage, epoch.max(0), offset).await.map_err(text)?;
         }
         Ok(())
     }
