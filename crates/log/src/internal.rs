@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+pub use crate::metadata::config::lookup::broker_definition;
 use crate::metadata::config::{ConfigError, rules};
 use crate::metadata::format::{self, FormatError, FormatOptions};
 pub use crate::storage::check::accept_loss::accept_loss;
@@ -22,7 +23,7 @@ pub mod damage {
 
 /// Dynamic broker configs that a cluster accepts but cannot follow.
 pub mod unapplied {
-    pub use crate::metadata::config::unapplied::{PROVIDERS, applying_broker, is_reference, warnings};
+    pub use crate::metadata::config::unapplied::{FALL_BACK, PROVIDERS, applying_broker, is_reference, warning_of_file, warnings};
 }
 
 /// What tiered storage exchanges with a log.

@@ -255,6 +255,7 @@ async fn configs_that_some_nodes_may_not_follow_are_accepted_with_a_warning() {
         ("--broker-defaults|--add-config|min.insync.replicas=${env:KEEP}", "keeps no eligible leader replicas"),
         ("--broker-defaults|--add-config|min.insync.replicas=${env:KEEP}", "fail on the reference in min.insync.replicas"),
         ("--broker-defaults|--add-config|log.retention.ms=${env:KEEP}", "fail on the reference in log.retention.ms"),
+        ("--broker|1|--add-config|leader.replication.throttled.rate=${env:KEEP}", "fail on the reference in leader.replication"),
         ("--broker|1|--add-config|config.providers=own,config.providers.own.class=FileConfigProvider", "move the providers"),
         ("--broker|1|--add-config|unclean.leader.election.enable=false", "only while node 1 is the active controller"),
         ("--broker|01|--add-config|log.retention.ms=-1", "set it for broker 1"),
@@ -263,4 +264,20 @@ async fn configs_that_some_nodes_may_not_follow_are_accepted_with_a_warning() {
         crate::registry::eventually(warning, || std::fs::read_to_string(&log).ok().filter(|log| log.contains(warning)));
     }
     assert_eq!(alter("--broker|1|--add-config|listener.name.plaintext.ssl.key.password=${env:KEEP}").await, "");
+}
+
+#[tokio::test]
+async fn the_log_warns_of_a_secret_on_which_apache_kafka_would_fail() {
+    let (keep, dir) = data_dir();
+    let (data, log) = (format!("--data={}", dir.display()), keep.path().join("log"));
+    let start = |command: &mut std::process::Command| {
+        Broker::start_command(command.env("KAFKA_LOG", "warn").stderr(std::fs::File::create(&log).expect("created")))
+    };
+    let logs = |text: &str| crate::registry::eventually(text, || std::fs::read_to_string(&log).ok().filter(|log| log.contains(text)));
+    let broker = start(with_provider(&data).arg("--override=config.providers.env.class=EnvVarConfigProvider").env("KEEP", "secret"));
+    done(at(&broker, "kafka-configs|--alter|--broker|1|--add-config|listener.name.plaintext.ssl.key.password=${env:KEEP}")).await;
+    logs("write the providers in this node's file");
+    broker.kill();
+    let _broker = start(&mut with_provider(&data));
+    logs("mend or delete it before one of them runs");
 }

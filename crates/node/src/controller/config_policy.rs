@@ -198,6 +198,7 @@ fn advice_for_move(broker: i32, config: &str) -> String {
     let keeps_all = match config {
         CLEANUP_POLICY => "an empty list",
         "retention.ms" | "retention.bytes" => "-1",
+        COMPACTION_LAG => "9223372036854775807",
         _ => return advice,
     };
     format!("{advice} If its present value is refused, {keeps_all} is accepted, but cannot be undone.")
@@ -211,7 +212,7 @@ fn replicas(min_isr: &str) -> usize {
     trim(min_isr).parse().unwrap_or(1)
 }
 
-/// A negative retention is unlimited.
+/// A negative retention is unlimited, and so is the highest.
 fn limit(retention: &str) -> Option<u64> {
-    retention.parse::<i64>().ok().map(|limit| u64::try_from(limit).unwrap_or(u64::MAX))
+    retention.parse::<i64>().ok().map(|limit| u64::try_from(limit).ok().filter(|_| limit < i64::MAX).unwrap_or(u64::MAX))
 }

@@ -18,6 +18,7 @@ pub mod directory_names;
 pub mod documentation;
 mod effect;
 mod group;
+pub(crate) mod lookup;
 pub mod rules;
 pub mod synonyms;
 mod topic;

@@ -4,12 +4,16 @@
 //! Apache Kafka is stricter with providers in many small ways, such as a space in their list, and it drops
 //! the configs beside one that fails. So each use that can fail there gets a warning.
 
-use super::synonyms;
+use std::collections::BTreeMap;
+
+use super::lookup::broker_definition;
 
 pub const PROVIDERS: &str = "config.providers";
+const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
+const FORM: &str = "without spaces in their list and with the classes' full names";
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
-const FALL_BACK: &str = "and then drop other dynamic configs too, such as a retention";
+pub const FALL_BACK: &str = "and then drop other dynamic configs too, such as a retention";
 
 /// Returns whether the value of a config that takes no free text is like `${env:NAME}`.
 pub fn is_reference(text: &str) -> bool {
@@ -27,6 +31,19 @@ pub fn warnings(broker: &str, name: &str, text: &str) -> Vec<String> {
         return vec![format!("{name} has no effect, because no broker reads the configs of '{broker}'; set it for broker {id}")];
     }
     of_controller(broker, name, text).into_iter().chain(of_apache(name, text)).collect()
+}
+
+/// Returns the warning for a dynamic config that relies on the providers in a node's `properties`, if Apache
+/// Kafka cannot use those.
+pub fn warning_of_file(name: &str, text: &str, properties: &BTreeMap<String, String>) -> Option<String> {
+    let listed = || properties.get(PROVIDERS).into_iter().flat_map(|list| list.trim().split(','));
+    listed().find(|provider| text.contains(&format!("${{{}:", provider.trim())))?;
+    let is_usable = |provider: &str| {
+        properties.get(&format!("{PROVIDERS}.{provider}.class")).is_some_and(|class| class.starts_with(PACKAGE) && class.trim() == class)
+    };
+    (!listed().all(is_usable)).then(|| {
+        format!("Apache Kafka's brokers may fail on the reference in {name}, {FALL_BACK}; write the providers in this node's file {FORM}")
+    })
 }
 
 fn of_controller(broker: &str, name: &str, text: &str) -> Option<String> {
@@ -48,10 +65,10 @@ fn of_apache(name: &str, text: &str) -> Option<String> {
     if name.starts_with(PROVIDERS) {
         return Some(format!(
             "Apache Kafka's brokers may fail on a dynamic {PROVIDERS}, {FALL_BACK}; before one of them runs, move the providers to the \
-             nodes' files"
+             nodes' files, {FORM}"
         ));
     }
-    let definition = super::broker().get(synonyms::without_listener_prefix(name).unwrap_or(name))?;
+    let definition = broker_definition(name)?;
     (is_reference(text) && definition.parse(text).is_err()).then(|| {
         format!("Apache Kafka's brokers may fail on the reference in {name}, {FALL_BACK}; before one of them runs, set a plain value")
     })

@@ -14,7 +14,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use ottla_log::internal::unapplied::{PROVIDERS, is_reference};
+use ottla_log::internal::unapplied::{FALL_BACK, PROVIDERS, is_reference};
 use ottla_wire::internal::Collect;
 use tokio::sync::watch;
 
@@ -231,6 +231,10 @@ impl DynamicConfig {
                     _ => applicable(name, text, set, per_broker, &self.static_config),
                 };
                 let decides_timestamps = name == TIMESTAMP_TYPE && (value.is_ok() || is_reference(text));
+                if value.is_err() && is_reference(text) {
+                    let advice = "mend or delete it before one of them runs";
+                    reading.errors.insert(format!("Apache Kafka's brokers may fail on {name} of {scope} too, {FALL_BACK}; {advice}"));
+                }
                 let entry = match value {
                     Ok(value) => Some(Entry { text: text.clone(), value }),
                     Err(error) if known.is_some() => {
@@ -421,7 +425,7 @@ fn refused(reason: &str) -> ConfigError {
 impl DynamicConfig {
     /// Logs the warnings that the publication of a first `image` would.
     pub(crate) fn mention_all(&self, image: &MetadataImage) {
-        self.mentions.tell(image, image.configs.iter().map(|(resource, _)| resource));
+        self.mentions.tell(image, &self.static_config, image.configs.iter().map(|(resource, _)| resource));
     }
 }
 
@@ -438,7 +442,7 @@ impl Publisher for DynamicConfig {
                 tracing::warn!("{name}={} {advice}", new.long(name));
             }
         }
-        self.mentions.tell(image, delta.changed_configs());
+        self.mentions.tell(image, &self.static_config, delta.changed_configs());
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use ottla_log::internal::unapplied;
 use ottla_wire::internal::Collect;
 
-use super::stand_ins;
+use super::{BrokerConfig, stand_ins};
 use crate::controller::validation_backup;
 use crate::metadata::config;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -21,13 +21,14 @@ pub(super) struct Mentions {
 }
 
 impl Mentions {
-    pub(super) fn tell<'a>(&self, image: &MetadataImage, changed: impl IntoIterator<Item = &'a ConfigResource>) {
+    pub(super) fn tell<'a>(&self, image: &MetadataImage, node: &BrokerConfig, changed: impl IntoIterator<Item = &'a ConfigResource>) {
         for resource in changed {
             let configs = || image.configs.resource(resource).into_iter().flat_map(|set| set.iter());
             configs().for_each(|(name, text)| self.tell_if_ignored(resource, name, text));
             if resource.type_ == ConfigResourceType::Broker && !validation_backup::is_backup(resource) {
                 let warnings = configs().flat_map(|(name, text)| unapplied::warnings(&resource.name, name, text));
-                self.tell_new(&resource.name, warnings.collect_set());
+                let of_file = configs().filter_map(|(name, text)| unapplied::warning_of_file(name, text, node.originals()));
+                self.tell_new(&resource.name, warnings.chain(of_file).collect_set());
             }
         }
     }

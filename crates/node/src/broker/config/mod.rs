@@ -28,6 +28,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_log::internal::broker_definition as definition;
 use ottla_wire::internal::Collect;
 
 pub(crate) use backup::BackupConfig;
@@ -45,7 +46,7 @@ use crate::broker::access::settings as access_settings;
 use crate::common::properties::BEYOND_KAFKA;
 use crate::common::{config_providers, suggest};
 use crate::controller::topic_policy::{self, TopicPolicy};
-use crate::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, directory_names, synonyms, variables};
+use crate::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, directory_names, variables};
 use crate::security::acl::Authorizer;
 use crate::security::settings::Settings;
 use crate::storage::config::LogConfig;
@@ -606,15 +607,6 @@ fn parse_trust(originals: &BTreeMap<String, String>) -> Result<bool, ConfigError
     let Some(text) = originals.get(TRUST_COMPRESSED_BATCHES) else { return Ok(false) };
     let parsed = text.trim().to_ascii_lowercase().parse();
     parsed.map_err(|_| ConfigError::Config(format!("{TRUST_COMPRESSED_BATCHES}={text}: expected true or false")))
-}
-
-/// Returns the definition of a config. The name may have the prefix of a listener.
-fn definition(name: &str) -> Option<&'static Definition> {
-    let known = |name: &str| config::broker().get(name).or_else(|| config::dynamic_broker().get(name));
-    known(name).or_else(|| {
-        synonyms::without_listener_prefix(name)?;
-        known(synonyms::of_broker_config(name).last()?).or_else(|| known(variables::without_prefixes(name)))
-    })
 }
 
 /// Returns whether the value of a config is a password or a key.
