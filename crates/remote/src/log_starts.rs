@@ -122,10 +122,6 @@ impl LogStarts {
         Ok(())
     }
 
-    pub fn has_epoch_above(&self, epoch: i32) -> bool {
-        self.starts.iter().any(|start| start.epoch > epoch)
-    }
-
     /// Returns the address of their folder, for messages.
     pub fn url(&self, storage: &RemoteStorage) -> String {
         storage.bucket().url_of(&format!("{}{}/", topic_folder(storage, self.topic_id), self.partition))

@@ -183,10 +183,9 @@ impl Notes {
         }
     }
 
-    /// Returns whether a marker that is not this cluster's shows that another one has used the store. One from
-    /// a restore that never started does not, nor one that a cluster without notes may have written itself.
-    pub fn shows_other_writer(&self, found: &Found, cluster_id: &str) -> bool {
-        matches!(found, Found::Marker(it) if !it.store_id.is_zero() && (it.cluster_id != cluster_id || self.store_id.is_some()))
+    /// Returns whether a cluster of this id has claimed the store, while the notes know of no claim at all.
+    pub fn lack_own_marker(&self, found: &Found, cluster_id: &str) -> bool {
+        self.store_id.is_none() && matches!(found, Found::Marker(it) if it.cluster_id == cluster_id)
     }
 
     pub fn judge(&self, found: &Found, cluster_id: &str) -> Verdict {

@@ -270,6 +270,7 @@ fn a_takeover_leaves_no_deletion_of_the_other_cluster_behind() {
     take_over(&tiered);
     tiered.await_log(1, "takes the store over");
     assert_eq!(stored_starts(&tiered), [5]);
+    assert!(tiered.log(1).contains("the store had the log start 25, and gets this cluster's, 5"));
     tiered.produce("t", 35..45);
     tiered.await_offset("t", EARLIEST_LOCAL, 40);
     tiered.assert_has("t", 5..45);
@@ -310,19 +311,24 @@ fn records_can_be_deleted_before_the_first_upload_has_made_the_store() {
 }
 
 #[test]
-fn a_takeover_does_not_wait_for_an_empty_leader_that_waits_for_it() {
-    let mut tiered = Tiered::start(1, &[]);
-    tiered.fill("t", "1");
-    assert_eq!(tiered.delete_records("t", 5), ErrorCode::None);
-    tiered.take(1).terminate();
-    for lost in ["t-0", "__remote_log_owner-0"] {
-        std::fs::remove_dir_all(tiered.data(1).join(lost)).expect("removed");
+fn brokers_that_have_lost_all_their_logs_take_their_store_back() {
+    let mut tiered = Tiered::start(2, &[]);
+    let topics = [("t", "1"), ("u", "2")];
+    for (topic, broker) in topics {
+        tiered.fill(topic, broker);
+        assert_eq!(tiered.delete_records(topic, 5), ErrorCode::None);
     }
-    tiered.start_node(1);
+    for id in [1, 2] {
+        tiered.take(id).terminate();
+        let folders = std::fs::read_dir(tiered.data(id)).expect("listed").map(|entry| entry.expect("an entry").path());
+        folders.filter(|path| path.is_dir()).for_each(|log| std::fs::remove_dir_all(log).expect("removed"));
+    }
+    [1, 2].into_iter().for_each(|id| tiered.start_node(id));
     take_over(&tiered);
-    tiered.await_log(1, "takes the store over");
-    assert_eq!(tiered.offset("t", EARLIEST), 5);
-    tiered.assert_has("t", 5..30);
+    for (topic, _) in topics {
+        assert_eq!(tiered.offset(topic, EARLIEST), 5);
+        tiered.assert_has(topic, 5..30);
+    }
 }
 
 #[test]

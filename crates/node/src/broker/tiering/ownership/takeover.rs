@@ -5,6 +5,7 @@ use ottla_remote::LogStarts;
 use ottla_remote::backup::{Store, logs};
 use ottla_remote::list::SegmentList;
 use ottla_remote::marker::{self, Found, Notes};
+use ottla_remote::records::OWNER_TOPIC;
 
 use super::Tiering;
 use crate::broker::tiering::own_topics::{Cursor, Fetched};
@@ -28,16 +29,14 @@ impl Tiering {
     /// restored successor has. Then takes back that cluster's deletions.
     pub(super) async fn prepare_takeover(&self, notes: &Notes, found: &Found) -> Result<(), String> {
         let image = self.replicas.image();
+        // Then nothing speaks of another cluster, and the leaders that have lost their logs with the
+        // notes answer nobody until the takeover is done.
+        if image.topics.topic(OWNER_TOPIC).is_some() && notes.lack_own_marker(found, &self.ownership.cluster_id) {
+            return self.check_backups_are_not_ahead(&image).await;
+        }
         self.check_segments_are_not_ahead(&image).await?;
         self.check_backups_are_not_ahead(&image).await?;
-        self.store_own_log_starts(&image, found, notes.shows_other_writer(found, &self.ownership.cluster_id)).await
-    }
-
-    /// Returns whether this broker leads a partition that will continue after all that the store has. It
-    /// answers nobody until the takeover is done.
-    fn has_lost_log(&self, topic: &TopicImage, partition: i32) -> bool {
-        let hosted = self.replicas.partition(&topic.name, partition);
-        hosted.is_ok_and(|it| !it.is_stalled() && it.awaits_store() && it.log().is_ok_and(|log| log.has_lost_end()))
+        self.store_own_log_starts(&image, found).await
     }
 
     /// Readers of the store could not tell the two histories apart.
@@ -51,11 +50,9 @@ impl Tiering {
             }
             // A restored cluster lists no segment that had expired before.
             let segment = self.storage().describe(&listed).await.map_err(text)?;
-            let is_foreign = segment.leader_epochs.last().is_some_and(|&(epoch, _)| epoch > leader_epoch)
-                || (!self.has_lost_log(topic, listed.partition)
-                    && self.ownership.topics.offset(topic, listed.partition, EARLIEST_TIMESTAMP).await.map_err(waits)?
-                        <= segment.end_offset);
-            if is_foreign {
+            if segment.leader_epochs.last().is_some_and(|&(epoch, _)| epoch > leader_epoch)
+                || self.ownership.topics.offset(topic, listed.partition, EARLIEST_TIMESTAMP).await.map_err(waits)? <= segment.end_offset
+            {
                 return Err(refusal(topic, listed.partition, listed.start_offset, "those segments"));
             }
         }
@@ -84,21 +81,27 @@ impl Tiering {
     }
 
     /// Another cluster's start would delete this one's records, as soon as the marker is this one's.
-    async fn store_own_log_starts(&self, image: &MetadataImage, found: &Found, has_other_writer: bool) -> Result<(), String> {
+    async fn store_own_log_starts(&self, image: &MetadataImage, found: &Found) -> Result<(), String> {
         let storage = self.storage();
         for (topic_id, partition) in LogStarts::partitions(storage).await.map_err(text)? {
-            let Some((topic, leader_epoch)) = partition_in(image, topic_id, partition) else { continue };
+            let Some((topic, _)) = partition_in(image, topic_id, partition) else { continue };
             let starts = LogStarts::read(storage, topic_id, partition).await.map_err(text)?;
             // Another broker has been quicker, so leaders may be storing newer starts already.
             if marker::read(storage).await.map_err(text)?.0 != *found {
                 break;
             }
-            if self.has_lost_log(topic, partition) && !has_other_writer && !starts.has_epoch_above(leader_epoch) {
-                continue;
+            let (epoch, offset) =
+                self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await.map_err(|cause| {
+                    format!("{}, or remove {}, which brings its deleted records back", waits(cause), starts.url(storage))
+                })?;
+            let stored = starts.of(&[]);
+            if stored > offset {
+                tracing::warn!(
+                    "{}-{partition}: the store had the log start {stored}, and gets this cluster's, {offset}; if this cluster has deleted \
+                     the records in between, delete them again",
+                    topic.name
+                );
             }
-            let (epoch, offset) = self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await.map_err(|cause| {
-                format!("{}; if its disk is lost, remove {}, which brings its deleted records back", waits(cause), starts.url(storage))
-            })?;
             starts.replace(storage, epoch.max(0), offset).await.map_err(text)?;
         }
         Ok(())
@@ -112,13 +115,13 @@ fn partition_in(image: &MetadataImage, topic_id: Uuid, partition: i32) -> Option
 }
 
 fn waits(cause: String) -> String {
-    format!("{TAKEOVER} waits for the leader of a partition: {cause}")
+    format!("{TAKEOVER} waits for the leader of a partition: {cause}; if its disk is lost, use ottla restore")
 }
 
 fn refusal(topic: &TopicImage, partition: i32, offset: i64, objects: &str) -> String {
     format!(
-        "{TAKEOVER} is not obeyed, because another cluster has continued {}-{partition} in the store near offset {offset}; bring \
-         that one back with ottla restore, or give this one a copy of the store without {objects}",
+        "{TAKEOVER} is not obeyed, because another cluster has continued {}-{partition} in the store near offset {offset}, or this one \
+         has lost that log; bring the records back with ottla restore, or give this cluster a copy of the store without {objects}",
         topic.name
     )
 }
