@@ -23,7 +23,7 @@ pub mod damage {
 
 /// Dynamic broker configs that a cluster accepts but cannot follow.
 pub mod unapplied {
-    pub use crate::metadata::config::unapplied::{FALL_BACK, PROVIDERS, applying_broker, is_reference, warning_of_file, warnings};
+    pub use crate::metadata::config::unapplied::{FALL_BACK, PROVIDERS, applying_broker, is_reference, warning_of_secret, warnings};
 }
 
 /// What tiered storage exchanges with a log.

@@ -274,9 +274,9 @@ async fn the_log_warns_of_a_secret_on_which_apache_kafka_would_fail() {
         Broker::start_command(command.env("KAFKA_LOG", "warn").stderr(std::fs::File::create(&log).expect("created")))
     };
     let logs = |text: &str| crate::registry::eventually(text, || std::fs::read_to_string(&log).ok().filter(|log| log.contains(text)));
-    let broker = start(with_provider(&data).arg("--override=config.providers.env.class=EnvVarConfigProvider").env("KEEP", "secret"));
+    let broker = start(with_provider(&data).env("KEEP", "secret"));
     done(at(&broker, "kafka-configs|--alter|--broker|1|--add-config|listener.name.plaintext.ssl.key.password=${env:KEEP}")).await;
-    logs("write the providers in this node's file");
+    logs("move it to the nodes' files");
     broker.kill();
     let _broker = start(&mut with_provider(&data));
     logs("mend or delete it before one of them runs");

@@ -198,7 +198,7 @@ fn advice_for_move(broker: i32, config: &str) -> String {
     let keeps_all = match config {
         CLEANUP_POLICY => "an empty list",
         "retention.ms" | "retention.bytes" => "-1",
-        COMPACTION_LAG => "9223372036854775807",
+        COMPACTION_LAG => "9223372036854775807 with as high a max.compaction.lag.ms",
         _ => return advice,
     };
     format!("{advice} If its present value is refused, {keeps_all} is accepted, but cannot be undone.")

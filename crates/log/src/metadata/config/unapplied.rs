@@ -9,8 +9,6 @@ use std::collections::BTreeMap;
 use super::lookup::broker_definition;
 
 pub const PROVIDERS: &str = "config.providers";
-const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
-const FORM: &str = "without spaces in their list and with the classes' full names";
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 pub const FALL_BACK: &str = "and then drop other dynamic configs too, such as a retention";
@@ -33,16 +31,14 @@ pub fn warnings(broker: &str, name: &str, text: &str) -> Vec<String> {
     of_controller(broker, name, text).into_iter().chain(of_apache(name, text)).collect()
 }
 
-/// Returns the warning for a dynamic config that relies on the providers in a node's `properties`, if Apache
-/// Kafka cannot use those.
-pub fn warning_of_file(name: &str, text: &str, properties: &BTreeMap<String, String>) -> Option<String> {
-    let listed = || properties.get(PROVIDERS).into_iter().flat_map(|list| list.trim().split(','));
-    listed().find(|provider| text.contains(&format!("${{{}:", provider.trim())))?;
-    let is_usable = |provider: &str| {
-        properties.get(&format!("{PROVIDERS}.{provider}.class")).is_some_and(|class| class.starts_with(PACKAGE) && class.trim() == class)
-    };
-    (!listed().all(is_usable)).then(|| {
-        format!("Apache Kafka's brokers may fail on the reference in {name}, {FALL_BACK}; write the providers in this node's file {FORM}")
+/// Returns the warning for free text, such as a password, that uses a provider in a node's `properties`. That
+/// is common and mostly works, so only the node mentions it.
+pub fn warning_of_secret(name: &str, text: &str, properties: &BTreeMap<String, String>) -> Option<String> {
+    let is_used = |provider: &str| text.contains(&format!("${{{}:", provider.trim()));
+    (properties.get(PROVIDERS)?.split(',').any(is_used) && of_apache(name, text).is_none()).then(|| {
+        format!(
+            "Apache Kafka's brokers may fail on the reference in {name}, {FALL_BACK}; before one of them runs, move it to the nodes' files"
+        )
     })
 }
 
@@ -60,12 +56,12 @@ fn of_controller(broker: &str, name: &str, text: &str) -> Option<String> {
     }
 }
 
-/// Free text passes Apache Kafka's validation as it is, and is then resolved with the providers of the file.
+/// A reference in free text is left to [`warning_of_secret`].
 fn of_apache(name: &str, text: &str) -> Option<String> {
     if name.starts_with(PROVIDERS) {
         return Some(format!(
             "Apache Kafka's brokers may fail on a dynamic {PROVIDERS}, {FALL_BACK}; before one of them runs, move the providers to the \
-             nodes' files, {FORM}"
+             nodes' files"
         ));
     }
     let definition = broker_definition(name)?;

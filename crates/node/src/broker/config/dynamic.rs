@@ -231,7 +231,7 @@ impl DynamicConfig {
                     _ => applicable(name, text, set, per_broker, &self.static_config),
                 };
                 let decides_timestamps = name == TIMESTAMP_TYPE && (value.is_ok() || is_reference(text));
-                if value.is_err() && is_reference(text) {
+                if value.is_err() && is_reference(text) && self.static_config.is_broker() {
                     let advice = "mend or delete it before one of them runs";
                     reading.errors.insert(format!("Apache Kafka's brokers may fail on {name} of {scope} too, {FALL_BACK}; {advice}"));
                 }

@@ -27,8 +27,8 @@ impl Mentions {
             configs().for_each(|(name, text)| self.tell_if_ignored(resource, name, text));
             if resource.type_ == ConfigResourceType::Broker && !validation_backup::is_backup(resource) {
                 let warnings = configs().flat_map(|(name, text)| unapplied::warnings(&resource.name, name, text));
-                let of_file = configs().filter_map(|(name, text)| unapplied::warning_of_file(name, text, node.originals()));
-                self.tell_new(&resource.name, warnings.chain(of_file).collect_set());
+                let of_secrets = configs().filter_map(|(name, text)| unapplied::warning_of_secret(name, text, node.originals()));
+                self.tell_new(&resource.name, warnings.chain(of_secrets).collect_set());
             }
         }
     }
