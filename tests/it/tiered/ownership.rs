@@ -310,6 +310,53 @@ fn records_can_be_deleted_before_the_first_upload_has_made_the_store() {
     wait_until("the deletion is confirmed", || tiered.delete_records("t", 3) == ErrorCode::None);
 }
 
+/// Stops the brokers 1 and 2, and starts them without their logs.
+fn lose_all_logs(tiered: &mut Tiered, meanwhile: impl Fn(&mut Tiered)) {
+    for id in [1, 2] {
+        tiered.take(id).terminate();
+        let folders = std::fs::read_dir(tiered.data(id)).expect("listed").map(|entry| entry.expect("an entry").path());
+        folders.filter(|path| path.is_dir()).for_each(|log| std::fs::remove_dir_all(log).expect("removed"));
+    }
+    meanwhile(tiered);
+    [1, 2].into_iter().for_each(|id| tiered.start_node(id));
+}
+
+#[test]
+fn brokers_that_have_lost_all_their_logs_keep_off_the_backup_of_the_groups() {
+    let mut tiered = Tiered::start(2, &[&BACKUP[..], &[RENEWS_SOON]].concat());
+    tiered.fill("t", "1");
+    Clients::of(tiered.bootstrap()).commit("g", "t", 20);
+    wait_until("the groups' backup", || {
+        files(&tiered.store().join("ottla/backup/logs")).iter().any(|it| it.to_string_lossy().contains("-index-"))
+    });
+    lose_all_logs(&mut tiered, |_| {});
+    take_over(&tiered);
+    wait_until("the refusal", || [1, 2].iter().any(|&id| tiered.log(id).contains("has continued __consumer_offsets-0")));
+}
+
+#[test]
+fn empty_brokers_with_an_old_controller_give_no_offset_out_again() {
+    let mut tiered = Tiered::start(2, &[]);
+    tiered.fill("t", "1");
+    let copy = tiered.dir.path().join("copy");
+    tiered.take(0).terminate();
+    copy_dir(&tiered.data(0), &copy);
+    tiered.start_node(0);
+    tiered.take(1).terminate();
+    tiered.start_node(1);
+    tiered.produce("t", 35..45);
+    tiered.await_offset("t", LATEST_TIERED, 39);
+    lose_all_logs(&mut tiered, |tiered| {
+        tiered.take(0).terminate();
+        tiered.configure(0, &[&format!("log.dirs={}", copy.display())]);
+        tiered.start_node(0);
+    });
+    take_over(&tiered);
+    // The epoch of the last upload decides whether the takeover or the leader notices it.
+    wait_until("a refusal", || ["does not know yet", "has continued t-0"].iter().any(|text| tiered.log(1).contains(text)));
+    assert_eq!(tiered.node(1).connect().fetch("t", 0, 0).error_code, ErrorCode::NotLeaderOrFollower.code());
+}
+
 #[test]
 fn brokers_that_have_lost_all_their_logs_take_their_store_back() {
     let mut tiered = Tiered::start(2, &[]);
@@ -318,12 +365,7 @@ fn brokers_that_have_lost_all_their_logs_take_their_store_back() {
         tiered.fill(topic, broker);
         assert_eq!(tiered.delete_records(topic, 5), ErrorCode::None);
     }
-    for id in [1, 2] {
-        tiered.take(id).terminate();
-        let folders = std::fs::read_dir(tiered.data(id)).expect("listed").map(|entry| entry.expect("an entry").path());
-        folders.filter(|path| path.is_dir()).for_each(|log| std::fs::remove_dir_all(log).expect("removed"));
-    }
-    [1, 2].into_iter().for_each(|id| tiered.start_node(id));
+    lose_all_logs(&mut tiered, |_| {});
     take_over(&tiered);
     for (topic, _) in topics {
         assert_eq!(tiered.offset(topic, EARLIEST), 5);

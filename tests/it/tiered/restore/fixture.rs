@@ -145,7 +145,7 @@ impl Clients {
         numbers
     }
 
-    pub(super) fn commit(&self, group: &str, topic: &str, offset: i64) {
+    pub(crate) fn commit(&self, group: &str, topic: &str, offset: i64) {
         let offsets = BTreeMap::from([(TopicPartition::new(topic, 0), OffsetAndMetadata::from(offset))]);
         self.runtime.block_on(self.admin().alter_group_offsets(group, &offsets)).into_values().for_each(|it| it.expect("committed"));
     }

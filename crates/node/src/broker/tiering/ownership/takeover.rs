@@ -13,6 +13,7 @@ use crate::broker::tiering::text;
 use crate::common::topic_name;
 use crate::common::uuid::Uuid;
 use crate::metadata::image::{MetadataImage, TopicImage};
+use crate::replication::tier::is_tiered;
 use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 pub(super) const TAKEOVER: &str = "remote.log.storage.takeover";
@@ -31,16 +32,14 @@ impl Tiering {
         let image = self.replicas.image();
         // Then nothing speaks of another cluster, and the leaders that have lost their logs with the
         // notes answer nobody until the takeover is done.
-        if image.topics.topic(OWNER_TOPIC).is_some() && notes.lack_own_marker(found, &self.ownership.cluster_id) {
-            return self.check_backups_are_not_ahead(&image).await;
-        }
-        self.check_segments_are_not_ahead(&image).await?;
-        self.check_backups_are_not_ahead(&image).await?;
-        self.store_own_log_starts(&image, found).await
+        let has_lost_notes = image.topics.topic(OWNER_TOPIC).is_some() && notes.lack_own_marker(found, &self.ownership.cluster_id);
+        self.check_segments_are_not_ahead(&image, has_lost_notes).await?;
+        self.check_backups_are_not_ahead(&image, has_lost_notes).await?;
+        if has_lost_notes { Ok(()) } else { self.store_own_log_starts(&image, found).await }
     }
 
     /// Readers of the store could not tell the two histories apart.
-    async fn check_segments_are_not_ahead(&self, image: &MetadataImage) -> Result<(), String> {
+    async fn check_segments_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
         for listed in self.storage().list(None).await.map_err(text)? {
             let Some((topic, leader_epoch)) = partition_in(image, listed.topic_id, listed.partition) else { continue };
             let end_of = |list: &SegmentList| list.last_finished().map_or(0, |last| last.end_offset + 1);
@@ -50,8 +49,9 @@ impl Tiering {
             }
             // A restored cluster lists no segment that had expired before.
             let segment = self.storage().describe(&listed).await.map_err(text)?;
+            let own_start = || self.ownership.topics.offset(topic, listed.partition, EARLIEST_TIMESTAMP);
             if segment.leader_epochs.last().is_some_and(|&(epoch, _)| epoch > leader_epoch)
-                || self.ownership.topics.offset(topic, listed.partition, EARLIEST_TIMESTAMP).await.map_err(waits)? <= segment.end_offset
+                || (!has_lost_notes && own_start().await.map_err(waits)? <= segment.end_offset)
             {
                 return Err(refusal(topic, listed.partition, listed.start_offset, "those segments"));
             }
@@ -59,12 +59,13 @@ impl Tiering {
         Ok(())
     }
 
-    /// This cluster's next backup would replace or continue them. The coordinators' topics do not count,
-    /// because any cluster that runs continues them.
-    async fn check_backups_are_not_ahead(&self, image: &MetadataImage) -> Result<(), String> {
+    /// This cluster's next backup would replace or continue them. Another cluster's backups of the
+    /// coordinators' topics do not count, because any cluster that runs continues those.
+    async fn check_backups_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
         let (topics, store) = (&self.ownership.topics, Store::new(self.storage().clone()));
         for (topic_id, partition) in logs::partitions(&store).await.map_err(text)? {
-            let known = partition_in(image, topic_id, partition).filter(|(topic, _)| !topic_name::is_internal(&topic.name));
+            let counts = |name: &str| !is_tiered(image, name) && (has_lost_notes || !topic_name::is_internal(name));
+            let known = partition_in(image, topic_id, partition).filter(|(topic, _)| counts(&topic.name));
             let Some((topic, leader_epoch)) = known else { continue };
             let backup = logs::End::load(&store, topic_id, partition).await.map_err(text)?;
             let end = topics.offset(topic, partition, LATEST_TIMESTAMP).await.map_err(waits)?;

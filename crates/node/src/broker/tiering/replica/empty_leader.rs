@@ -118,6 +118,12 @@ impl Round<'_> {
 
     async fn inheritance(&self, leader_epoch: i32, unlisted: &[SegmentMetadata], starts: &LogStarts) -> Result<Inheritance, String> {
         let (tiering, history, name) = (self.tiering, &self.history, self.replica.partition.topic_partition());
+        if let Some(later) = unlisted.iter().find(|it| it.leader_epochs.last().is_some_and(|&(epoch, _)| epoch >= leader_epoch)) {
+            return Err(format!(
+                "the store has offset {} from a leader that the controller does not know yet; if that was set back, use ottla restore",
+                later.end_offset
+            ));
+        }
         let list = self.view(|view| view.list.with_stored(unlisted))?;
         let (view, has_records) = (view(&list, history), history.log_start_offset < history.log_end_offset);
         if let Some((first, segment)) = view.inheritance(leader_epoch, &[]).filter(|(_, last)| !starts.have_replaced(last)) {
