@@ -37,7 +37,8 @@ pub fn warning_of_secret(name: &str, text: &str, properties: &BTreeMap<String, S
     let is_used = |provider: &str| text.contains(&format!("${{{}:", provider.trim()));
     (properties.get(PROVIDERS)?.split(',').any(is_used) && of_apache(name, text).is_none()).then(|| {
         format!(
-            "Apache Kafka's brokers may fail on the reference in {name}, {FALL_BACK}; before one of them runs, move it to the nodes' files"
+            "Apache Kafka's brokers may fail on the reference in {name}, {FALL_BACK}; before one of them runs, move it to the nodes' \
+             files, with the configs that belong to it such as a keystore's location"
         )
     })
 }
