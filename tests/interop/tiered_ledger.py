@@ -42,7 +42,7 @@ TIERED = "remote.storage.enable=true,local.retention.bytes=1"
 SEGMENT_BYTES = 16_384
 #: The name of a segment's object in either layout: first offset, id and suffix.
 OBJECT = re.compile(r"/(\d{20})-([\w-]{22})\.([\w-]+)")
-COPY_FINISHED = 1
+COPY_STARTED, COPY_FINISHED = 0, 1
 
 #: The offset, the timestamp and the checksum of the value.
 Record = list[int]
@@ -173,8 +173,8 @@ class Ledger(Partition):
                 segments[found[2]].add(found[3])
         return segments
 
-    def listed(self) -> dict[str, int]:
-        """Returns the last offset of each segment that the metadata topic calls finished."""
+    def listed(self, wanted: int) -> dict[str, int]:
+        """Returns the last offset of each segment that the metadata topic has in this state."""
         ends, states = {}, {}
         for value in map(bytes.fromhex, self.ask("values", METADATA_TOPIC, METADATA_PARTITIONS)):
             # The id follows three bytes, the topic's name and id, the partition, and a tag count.
@@ -184,12 +184,18 @@ class Ledger(Partition):
                 ends[id] = struct.unpack_from(">qq", value, at + 17)[1]
             else:
                 states[id] = max(value[-2], states.get(id, 0))
-        return {id: ends[id] for id, state in states.items() if state == COPY_FINISHED}
+        return {id: end for id, end in ends.items() if states.get(id, COPY_STARTED) == wanted}
 
     def check_store(self) -> None:
+        def is_led_by_apache() -> bool:
+            leaders = self.ids("Leader")
+            return any(node.kind == "apache" and node.id in leaders for node in self.cluster.nodes)
+
         def is_tidy() -> bool:
-            listed, stored = self.listed(), self.stored()
-            extra = {id: has for id, has in stored.items() if listed.get(id, -1) < self.start}
+            listed, stored = self.listed(COPY_FINISHED), self.stored()
+            # Apache Kafka keeps an upload that a kill or an election has cut short, until it expires.
+            kept = listed | (self.listed(COPY_STARTED) if is_led_by_apache() else {})
+            extra = {id: has for id, has in stored.items() if kept.get(id, -1) < self.start}
             assert not extra, f"the store also has {extra}"
             lacking = [id for id in listed if not self.cluster.store.suffixes <= stored[id]]
             assert not lacking, f"the store lacks objects of {lacking}"
