@@ -355,6 +355,7 @@ fn empty_brokers_with_an_old_controller_give_no_offset_out_again() {
     // The epoch of the last upload decides whether the takeover or the leader notices it.
     wait_until("a refusal", || ["does not know yet", "has continued t-0"].iter().any(|text| tiered.log(1).contains(text)));
     assert_eq!(tiered.node(1).connect().fetch("t", 0, 0).error_code, ErrorCode::NotLeaderOrFollower.code());
+    assert!(!tiered.log(1).contains("give its records up"));
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! Lets an operator give the store to this cluster, unless that would destroy records which only the store
 //! has.
 
-use ottla_remote::LogStarts;
+use std::cmp::Reverse;
+
 use ottla_remote::backup::{Store, logs};
 use ottla_remote::list::SegmentList;
 use ottla_remote::marker::{self, Found, Notes};
 use ottla_remote::records::OWNER_TOPIC;
+use ottla_remote::{LogStarts, RemoteError};
 
 use super::Tiering;
 use crate::broker::tiering::own_topics::{Cursor, Fetched};
@@ -33,22 +35,32 @@ impl Tiering {
         // Then nothing speaks of another cluster, and the leaders that have lost their logs with the
         // notes answer nobody until the takeover is done.
         let has_lost_notes = image.topics.topic(OWNER_TOPIC).is_some() && notes.lack_own_marker(found, &self.ownership.cluster_id);
-        self.check_segments_are_not_ahead(&image, has_lost_notes).await?;
         self.check_backups_are_not_ahead(&image, has_lost_notes).await?;
+        self.check_segments_are_not_ahead(&image, has_lost_notes).await?;
         if has_lost_notes { Ok(()) } else { self.store_own_log_starts(&image, found).await }
     }
 
     /// Readers of the store could not tell the two histories apart.
     async fn check_segments_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
-        for listed in self.storage().list(None).await.map_err(text)? {
+        let mut segments = self.storage().list(None).await.map_err(text)?;
+        segments.retain(|listed| listed.is_whole);
+        if has_lost_notes {
+            // The list may be lost too. Each empty leader reads its own manifests, so the last ones will do.
+            segments.sort_by_key(|listed| (listed.topic_id, listed.partition, Reverse(listed.start_offset)));
+            segments.dedup_by_key(|listed| (listed.topic_id, listed.partition));
+        }
+        for listed in segments {
             let Some((topic, leader_epoch)) = partition_in(image, listed.topic_id, listed.partition) else { continue };
             let end_of = |list: &SegmentList| list.last_finished().map_or(0, |last| last.end_offset + 1);
             let is_beyond = |list: &SegmentList| list.state(listed.id).is_none() && end_of(list) <= listed.start_offset;
-            if !listed.is_whole || !self.tier.lists.with((listed.topic_id, listed.partition), is_beyond)? {
+            if !self.tier.lists.with((listed.topic_id, listed.partition), is_beyond)? {
                 continue;
             }
             // A restored cluster lists no segment that had expired before.
-            let segment = self.storage().describe(&listed).await.map_err(text)?;
+            let segment = match self.storage().describe(&listed).await {
+                Err(RemoteError::Damaged { .. }) if has_lost_notes => continue,
+                described => described.map_err(text)?,
+            };
             let own_start = || self.ownership.topics.offset(topic, listed.partition, EARLIEST_TIMESTAMP);
             if segment.leader_epochs.last().is_some_and(|&(epoch, _)| epoch > leader_epoch)
                 || (!has_lost_notes && own_start().await.map_err(waits)? <= segment.end_offset)

@@ -36,15 +36,15 @@ impl Round<'_> {
             unchanged
         } else if self.log.has_lost_end() || self.view(|view| view.inheritance(leader_epoch, &[]).is_some())? {
             // The list may have lost records too, and nothing in it would show that.
-            let (unlisted, starts) = self.search_store().await.map_err(advice)?;
-            self.inheritance(leader_epoch, &unlisted, &starts).await.map_err(advice)?
+            let (unlisted, starts) = self.search_store().await?;
+            self.inheritance(leader_epoch, &unlisted, &starts).await?
         } else if self.history.log_end_offset == 0
             && tiering.replicas.log_dirs().previous_broker_epoch() < 0
             && let Ok((unlisted, starts)) = self.search_store().await
         {
             // A log that the disk has kept is believed, like one with records, so an outage does not stop
             // it. This only catches a crash between the creation of a log and that of its sign.
-            self.inheritance(leader_epoch, &unlisted, &starts).await.map_err(advice)?
+            self.inheritance(leader_epoch, &unlisted, &starts).await?
         } else {
             unchanged
         };
@@ -97,23 +97,23 @@ impl Round<'_> {
         let tiering = self.tiering;
         let listings = async {
             let _turn = tiering.limits.searches.turn(SEARCHES).await;
-            tiering.create_store_if_unused().await?;
-            let listed = self.list_store().await?;
-            // The wrong bucket would look like an empty one.
+            tiering.create_store_if_unused().await.map_err(advice)?;
+            let listed = self.list_store().await.map_err(advice)?;
+            // The wrong bucket would look like an empty one. That error has its own advice.
             tiering.check_store(false).await?;
-            Ok::<_, String>((listed, tiering.log_starts(&self.replica.partition).await?))
+            Ok::<_, String>((listed, tiering.log_starts(&self.replica.partition).await.map_err(advice)?))
         };
         // A partition with very many objects gets its time in the end.
         let failures = self.memory.failures.get(&Step::Inherit).map_or(0, |failure| failure.count);
         let patience = LIST_PATIENCE * (1 << failures.saturating_sub(QUIET_FAILURES).min(6));
-        let (mut listed, starts) = timeout(patience, listings).await.map_err(|_| "the store does not answer")??;
+        let (mut listed, starts) = timeout(patience, listings).await.map_err(|_| advice("the store does not answer"))??;
         self.view(|view| listed.retain(|it| it.is_whole && matches!(view.list.state(it.id), None | Some(SegmentState::CopyStarted))))?;
         if listed.is_empty() {
             return Ok((Vec::new(), starts));
         }
         let _turn = tiering.limits.searches.turn(SEARCHES).await;
         let (unlisted, unreadable) = self.read_manifests(&listed).await;
-        unreadable.map_or(Ok((unlisted, starts)), |error| Err(text(error)))
+        unreadable.map_or(Ok((unlisted, starts)), |error| Err(advice(error)))
     }
 
     async fn inheritance(&self, leader_epoch: i32, unlisted: &[SegmentMetadata], starts: &LogStarts) -> Result<Inheritance, String> {
@@ -128,18 +128,18 @@ impl Round<'_> {
         let (view, has_records) = (view(&list, history), history.log_start_offset < history.log_end_offset);
         if let Some((first, segment)) = view.inheritance(leader_epoch, &[]).filter(|(_, last)| !starts.have_replaced(last)) {
             let _turn = tiering.limits.searches.turn(SEARCHES).await;
-            let end = tiering.tier.download_end(&segment).await.map_err(text)?;
-            let epochs = end.epochs()?;
+            let end = tiering.tier.download_end(&segment).await.map_err(advice)?;
+            let epochs = end.epochs().map_err(advice)?;
             // A list that lacks old segments must not raise the start of a log that knows it.
             let start = if has_records { history.log_start_offset } else { first };
             let start = epochs.first().map_or(start, |&(_, known)| start.max(known)).max(starts.of(&epochs));
-            if start < end.next_offset && self.is_contained_up_to(view, &segment, &epochs, start).await? {
+            if start < end.next_offset && self.is_contained_up_to(view, &segment, &epochs, start).await.map_err(advice)? {
                 tracing::warn!(
                     "{name}: this replica was elected without its last records, so it continues after the offsets {start} to {} in the \
                      store; any later records are lost",
                     segment.end_offset
                 );
-                let markers = self.markers_after(&segment, leader_epoch).await?;
+                let markers = self.markers_after(&segment, leader_epoch).await.map_err(advice)?;
                 return Ok(Inheritance { log_start_offset: start, end: Some((end, markers)) });
             }
             if start >= end.next_offset.max(history.log_end_offset) {
