@@ -103,8 +103,10 @@ fn an_interrupted_rebuild_leaves_a_prefix_or_the_whole_new_history() {
 fn interrupted_local_retention_moves_neither_end() {
     let config = Some(TierConfig { local_retention_bytes: 1, ..TierConfig::default() });
     let delete = |log: &Log| {
-        log.set_tier_config(config).expect("set");
-        log.set_highest_remote_offset(&log.history(), Some(8)) && log.confirm_remote(&log.history(), 8) && log.delete_old_segments().is_ok()
+        log.set_tier_config(config).is_ok()
+            && log.set_highest_remote_offset(&log.history(), Some(8))
+            && log.confirm_remote(&log.history(), 8)
+            && log.delete_old_segments().is_ok()
     };
     let check = |log: &Log| {
         log.set_tier_config(config).expect("set");
