@@ -147,6 +147,17 @@ impl Round<'_> {
         Ok(self.tiering.confirm(&others).await.1.is_ok())
     }
 
+    /// A list that has lost records can name a segment which another leader has swept, and lack the one
+    /// that took its place. The first then counts as a hole, which the second fills.
+    async fn note_missing_replacement(&mut self, unlisted: &SegmentMetadata) -> Result<(), String> {
+        let spans = self.trusted(|view| view.replacements(unlisted))?.unwrap_or_default();
+        if let (found, Err(ottla_remote::RemoteError::Missing { .. })) = self.tiering.confirm(&spans).await {
+            self.memory.missing.push(spans[found].segment.id);
+            self.again_in(0);
+        }
+        Ok(())
+    }
+
     async fn relist_if_foreign(&self, segment: &SegmentMetadata) -> Result<(), String> {
         let Some(leader_epoch) = self.role.leader_epoch.filter(|_| self.history.is_complete()) else { return Ok(()) };
         let events = self.trusted(|view| view.relisting(leader_epoch, segment))?;
@@ -185,7 +196,11 @@ impl Round<'_> {
             let is_leftover = match described {
                 Some(Ok(segment)) => {
                     self.relist_if_foreign(&segment).await?;
-                    self.is_replaced(&segment).await?
+                    let is_replaced = self.is_replaced(&segment).await?;
+                    if !is_replaced {
+                        self.note_missing_replacement(&segment).await?;
+                    }
+                    is_replaced
                 }
                 Some(Err(ottla_remote::RemoteError::Unavailable(cause))) => return Err(cause),
                 Some(Err(_)) => listed.start_offset < self.history.log_start_offset,

@@ -14,19 +14,19 @@ use crate::broker::tiering::{AT_ONCE, text};
 
 impl Round<'_> {
     pub(super) async fn mend(&mut self) -> Result<(), String> {
-        if self.view(|view| view.holes().is_empty())? {
+        if self.trusted(|view| view.holes().is_empty())? {
             return self.shed_gaps().await;
         }
         let (tiering, name) = (self.tiering, self.replica.partition.topic_partition());
         let turn = tiering.limits.searches.turn(SEARCHES).await;
         self.catch_up().await?;
-        let Some(last) = self.view(|view| view.holes().pop())? else { return Ok(()) };
+        let Some(last) = self.trusted(|view| view.holes().pop())? else { return Ok(()) };
         let mut listed = self.list_store().await?;
         listed.retain(|it| it.is_whole && it.start_offset < last.end);
         self.view(|view| listed.retain(|it| view.list.state(it.id) != Some(SegmentState::CopyFinished)))?;
         let (stored, unreadable) = self.read_manifests(&listed).await;
         drop(turn);
-        let events = self.view(|view| view.mending(&stored))?;
+        let events = self.trusted(|view| view.mending(&stored))?;
         let count = events.iter().filter(|event| event.state == SegmentState::CopyFinished).count();
         tiering.write(events).await?;
         if count > 0 {
@@ -38,7 +38,7 @@ impl Round<'_> {
             tiering.check_store(false).await?;
             self.raise_log_start(offset, "an earlier leader's deletion").await?;
         }
-        let Some(hole) = self.view(|view| view.holes().pop())? else { return Ok(()) };
+        let Some(hole) = self.trusted(|view| view.holes().pop())? else { return Ok(()) };
         if !self.history.is_complete() && self.view(|view| view.list.segments().any(|it| hole.contains(&it.end_offset)))? {
             return Err("the log has lost its old leader epochs, and has not got them back from the store yet".to_owned());
         }
