@@ -105,7 +105,7 @@ struct Memory {
     unannounced: Option<Box<SegmentMetadata>>,
     /// Uploads that this task has given up, so nobody will finish them.
     abandoned: Vec<Uuid>,
-    /// Finished segments that the store lacks while the disk still has their records.
+    /// Finished segments that the store lacks, while the disk or another object has their records.
     missing: Vec<Uuid>,
     /// Since when the replicas in sync have known that a segment is needless.
     needless_since_ms: BTreeMap<Uuid, u64>,
