@@ -1,18 +1,27 @@
 //! Secrets are in the bucket only with a key.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use ottla::client::config::ClientKind;
 use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, content, lose_disks, restore_and_start, stated, try_restore,
+    BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, content, restore_and_start, stated, try_restore,
 };
 use crate::tiered::fixture::{EARLIEST, Tiered};
 
-fn backup_mentions(tiered: &Tiered, text: &str) -> bool {
-    content(&tiered.store()).values().any(|bytes| String::from_utf8_lossy(bytes).contains(text))
+/// The record of a password begins with the length of the name, the name and the mechanism. The list
+/// of withheld secrets can end with the last two.
+const SECRETS: [&str; 3] = ["\u{6}alice\u{1}", "open-sesame", "0000777"];
+
+fn mentions(dir: &Path, text: &str) -> bool {
+    content(dir).values().any(|bytes| String::from_utf8_lossy(bytes).contains(text))
+}
+
+fn assert_no_secrets(tiered: &Tiered) {
+    SECRETS.iter().for_each(|secret| assert!(!mentions(&tiered.store(), secret), "the bucket has {secret:?}"));
 }
 
 /// Restores a node with all kinds of metadata. Returns the report, and whether the bucket shows the
@@ -35,9 +44,11 @@ fn restore_metadata(tiered: &mut Tiered) -> (Value, bool) {
         stated(it, "local").end == 3 && (stated(it, "connect-configs") == (0..2) || it["notInBucket"]["secrets"][0].is_string())
     };
     await_backup(tiered, &format!("--config {}", tiered.properties(1)), has_all);
-    lose_disks(tiered, &[1]);
-    assert!(!["alice\u{1}", "open-sesame", "0000777"].iter().any(|secret| backup_mentions(tiered, secret)));
-    let is_plain = backup_mentions(tiered, "bernadette");
+    tiered.take(1).kill();
+    assert!(SECRETS.iter().all(|secret| mentions(&tiered.data(1), secret)));
+    std::fs::remove_dir_all(tiered.data(1)).expect("removed");
+    assert_no_secrets(tiered);
+    let is_plain = mentions(&tiered.store(), "bernadette");
     let report = restore_and_start(tiered, &[1]);
     assert_eq!(described(tiered), before);
     assert_eq!((&report["notInBucket"]["topics"], tiered.offset("local", EARLIEST)), (&json!(["local"]), 3));
@@ -87,5 +98,15 @@ fn workers_of_any_group_keep_their_passwords_out() {
         await_backup(&tiered, "", |it| ["etl-offsets", "sensor-offsets", "sensor-configs"].iter().all(|topic| stated(it, topic) == (0..1)));
     assert_eq!(report["notInBucket"]["secrets"], json!(["the records of etl-configs"]));
     tiered.take(1).kill();
-    assert!(!backup_mentions(&tiered, "open-sesame"));
+    assert_no_secrets(&tiered);
+}
+
+#[test]
+fn a_backup_that_withholds_only_a_password_has_no_secret() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    tiered.tool("kafka-configs --alter --user alice --add-config SCRAM-SHA-256=[password=wonderland]");
+    await_backup(&tiered, "", |it| it["notInBucket"]["secrets"] == json!(["the password of the user alice"]));
+    tiered.take(1).kill();
+    assert!(mentions(&tiered.store(), "the user alice\u{1}"));
+    assert_no_secrets(&tiered);
 }
