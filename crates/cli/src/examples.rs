@@ -1,21 +1,33 @@
 //! Wraps the text at the end of a help, so that users can paste its examples into a shell.
 //!
 //! An indented line is a command. It is continued with a backslash, and an option stays on one line
-//! with its value. Without the backslash, a pasted `--delete` would run without its `--dry-run`.
+//! with its value. Without the backslash, a pasted `--delete` would run without its `--dry-run`. The
+//! lines under `Commands:` are names with their descriptions.
 
 use crate::output::wrapped;
 
 /// Returns the text in lines of at most `width` columns. Only a longer word exceeds that.
 pub fn fitted(text: &str, width: usize) -> String {
-    let mut lines = Vec::new();
+    let (mut lines, mut is_in_list) = (Vec::new(), false);
     for line in text.replace("\\\n", "").lines() {
-        if line.starts_with("  ") {
-            lines.push(command(line, width));
-        } else {
+        if !line.starts_with("  ") {
+            is_in_list = line == "Commands:";
             lines.extend(wrapped(line, width));
+        } else if is_in_list {
+            lines.push(described(line, width));
+        } else {
+            lines.push(command(line, width));
         }
     }
     lines.join("\n")
+}
+
+/// Wraps the description after a name within its column, or below the name if that is too narrow.
+fn described(line: &str, width: usize) -> String {
+    let description = line.trim_start().split_once("  ").map_or("", |(_, rest)| rest.trim_start());
+    let name = &line[..line.len() - description.len()];
+    let (first, indent) = if width >= name.len() + 30 { (name.to_owned(), name.len()) } else { (format!("{}\n    ", name.trim_end()), 4) };
+    first + &wrapped(description, width.saturating_sub(indent)).join(&format!("\n{:indent$}", ""))
 }
 
 fn command(line: &str, width: usize) -> String {
