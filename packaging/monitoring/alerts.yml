@@ -156,6 +156,13 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.instance }} is late, so a restore would lack recent changes."
           description: ottla health gives the cause.
+      - alert: KafkaBalancerInTrouble
+        expr: ottla_balancer_state{state=~"blocked|stalled|misconfigured"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The balancer is {{ $labels.state }}, so the cluster may not heal by itself."
+          description: ottla cluster balancer status gives the cause.
   # Give the workers of Kafka Connect a job of their own. docs/connect/running.md has their metrics.
   - name: ottla-connect
     rules:

@@ -240,3 +240,13 @@ fn an_election_keeps_to_the_partitions_of_its_preview() {
     assert_eq!(browser.ask("brokers/elect", request.clone())["sentences"], json!(["1 partition got a new leader."]));
     eventually("only b is left", || (browser.post("brokers/elect", &request).problem() == "notFound").then_some(()));
 }
+
+#[test]
+fn the_brokers_show_each_move_of_the_balancer_with_its_reason() {
+    let serve = Process::serve(&["--nodes", "2", "--data", "data", "--override", "balancer.skew.ms=1000"]);
+    let console = Process::start(&mut ottla(&["ui", "--port", "0", "--bootstrap-server", &serve.broker()]));
+    let browser = Browser::open(&console, None);
+    serve.tool(&["topics", "--create", "--topic", "a", "--replica-assignment", "1:2,1:2"]);
+    let advised = || Some(browser.ask("brokers", json!({}))["balancer"].take()).filter(|it| it["state"] == "advising");
+    assert_eq!(eventually("the balancer advises a move", advised)["planned"][0]["message"], "even out leaders");
+}

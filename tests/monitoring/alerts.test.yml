@@ -510,3 +510,16 @@ tests:
             exp_annotations:
               summary: The backup of a is late, so a restore would lack recent changes.
               description: ottla health gives the cause.
+  - interval: 1m
+    input_series:
+      - {series: 'ottla_balancer_state{job="k",instance="a",state="blocked"}', values: 1x60}
+      - {series: 'ottla_balancer_state{job="k",instance="a",state="stalled"}', values: 0x60}
+      - {series: 'ottla_balancer_state{job="quiet",instance="b",state="advising"}', values: 1x60}
+    alert_rule_test:
+      - alertname: KafkaBalancerInTrouble
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a", state: "blocked"}
+            exp_annotations:
+              summary: The balancer is blocked, so the cluster may not heal by itself.
+              description: ottla cluster balancer status gives the cause.

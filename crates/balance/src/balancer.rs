@@ -19,7 +19,7 @@ use crate::moving::{self, Obstacle, Seats, Stage};
 use crate::planner::{self, Move, Plan};
 use crate::reasons::{Cause, Hindrance, Measure, Reason, Trouble};
 use crate::rest::Rest;
-use crate::volume::FULL;
+use crate::rules::{Mode, Rules, Timers};
 
 /// A partition is copied for the sake of an even load at most once in this time.
 const MOVES_EVERY: Duration = Duration::from_secs(6 * 3600);
@@ -34,19 +34,6 @@ const BACKOFF: Duration = Duration::from_secs(60);
 const BLOCKED_FOR: Duration = Duration::from_secs(120);
 /// A plan that is being carried out is made again after this time, or when the brokers change.
 const PLAN_LIFE: Duration = Duration::from_secs(300);
-
-/// How long something must last before a balancer acts on it unasked.
-#[derive(Clone, Copy, Debug)]
-pub struct Timers {
-    pub heal_after: Duration,
-    pub even_after: Duration,
-}
-
-impl Default for Timers {
-    fn default() -> Timers {
-        Timers { heal_after: Duration::from_secs(15 * 60), even_after: Duration::from_secs(10 * 60) }
-    }
-}
 
 #[derive(Clone, Debug)]
 pub enum Event {
@@ -109,6 +96,7 @@ type Basis = (BTreeSet<Reason>, Option<Cause>, Vec<(i32, Option<Cause>, bool)>);
 pub struct Balancer {
     /// `None` if it carries out only the plan that a person has seen.
     timers: Option<Timers>,
+    rules: Rules,
     is_leaders_only: bool,
     /// When each loss is healed.
     due_at: BTreeMap<Reason, Duration>,
@@ -126,9 +114,12 @@ pub struct Balancer {
     /// The replicas of the moves that have just ended, and how long other metadata counts as old.
     ended: BTreeMap<Name, (Vec<i32>, Duration)>,
     resting_until: BTreeMap<Name, Duration>,
+    /// The running brokers that had no replica in the last round.
+    empty: BTreeSet<i32>,
     barred_until: BTreeMap<Name, Duration>,
     refusing: BTreeSet<(Name, i32)>,
-    told: BTreeSet<(Trouble, Cause)>,
+    /// What the plans leave as it is.
+    hindrances: Vec<Hindrance>,
 }
 
 impl Balancer {
@@ -154,6 +145,21 @@ impl Balancer {
         (balancer, plan)
     }
 
+    /// Changes what a balancer that makes its own plans may do. A timer that runs keeps its beginning.
+    pub fn configure(&mut self, timers: Timers, rules: Rules) {
+        let before = self.timers.replace(timers).unwrap_or(timers);
+        self.due_at.values_mut().for_each(|at| *at = at.saturating_sub(before.heal_after).saturating_add(timers.heal_after));
+        (self.rules, self.basis, self.rest, self.blocked_since) = (rules, None, None, None);
+        self.queue.clear();
+        if matches!(rules.mode, Mode::Off | Mode::Heal) {
+            self.evening.clear();
+            self.skewed_since.clear();
+        }
+        if rules.mode == Mode::Off {
+            self.hindrances.clear();
+        }
+    }
+
     /// Returns whether no move runs or waits.
     pub fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.running.is_empty()
@@ -168,6 +174,19 @@ impl Balancer {
     /// Returns the next time at which a loss is healed.
     pub fn next_timer(&self, now: Duration) -> Option<Duration> {
         self.due_at.values().copied().filter(|at| *at > now).min()
+    }
+
+    /// Returns each loss that is not healed yet, with the time at which it will be.
+    pub fn timers(&self) -> impl Iterator<Item = (Reason, Duration)> {
+        self.due_at.iter().map(|(loss, at)| (*loss, *at))
+    }
+
+    pub fn hindrances(&self) -> &[Hindrance] {
+        &self.hindrances
+    }
+
+    pub fn is_stalled(&self, name: &Name) -> bool {
+        self.running.get(name).is_some_and(|it| it.is_stalled)
     }
 
     /// Returns the moves that have begun, with the bytes that each copy has.
@@ -186,6 +205,13 @@ impl Balancer {
             self.refusing.extend(running.one.copies.iter().map(|copy| (name.clone(), copy.broker)));
         }
         self.barred_until.insert(name.clone(), now + BACKOFF);
+    }
+
+    /// Notes that a move of the last round was not sent. The next round plans again.
+    pub fn withdraw(&mut self, name: &Name) {
+        self.running.remove(name);
+        self.resting_until.remove(name);
+        self.basis = None;
     }
 
     /// Notes that the cluster could not be seen. A broker may have been back meanwhile, so the timers
@@ -209,7 +235,10 @@ impl Balancer {
             losses.into_iter().for_each(|loss| _ = self.due_at.entry(loss).or_insert(now.saturating_add(timers.heal_after)));
         }
         self.ended.retain(|_, (_, until)| *until > now);
-        self.resting_until.retain(|_, until| *until > now);
+        // A new broker must get its share of all partitions, also of those that have just moved.
+        let was_empty = std::mem::replace(&mut self.empty, cluster.empty_brokers());
+        let has_newcomer = !self.empty.is_subset(&was_empty);
+        self.resting_until.retain(|_, until| *until > now && !has_newcomer);
         self.barred_until.retain(|_, until| *until > now);
         self.adopt(now, cluster);
         self.undeleted = self.clearing.update(now, cluster, |id| self.running.values().any(|it| it.one.from.contains(&id)));
@@ -217,10 +246,12 @@ impl Balancer {
         let scope = self.scope(now, cluster);
         let mut layout = Layout::new(cluster, &scope);
         round.do_others_move = layout.do_others_move;
-        if let Some(timers) = self.timers {
+        if let Some(timers) = self.timers.filter(|_| self.rules.mode != Mode::Off) {
             self.replan(now, &layout, scope, timers, &mut round);
         }
-        self.begin(now, &mut layout, &mut round);
+        if self.rules.acts() {
+            self.begin(now, &mut layout, &mut round);
+        }
         round
     }
 
@@ -233,6 +264,7 @@ impl Balancer {
         let unsettled = self.ended.iter().filter(|(name, (to, _))| is_old(name, to)).map(|(name, _)| name);
         Scope {
             is_leaders_only: self.is_leaders_only,
+            disk_limit: self.rules.disk_limit,
             due: self.due_at.iter().filter(|(_, at)| **at <= now).map(|(loss, _)| *loss).collect(),
             own: self.running.keys().chain(unsettled).cloned().collect(),
             resting: self.resting_until.keys().cloned().collect(),
@@ -240,14 +272,14 @@ impl Balancer {
             barred: self.barred_until.keys().cloned().collect(),
             relieving: self.queue.iter().filter_map(|it| if let Reason::VolumeFull(id) = it.reason { Some(id) } else { None }).collect(),
             undeleted: self.undeleted.clone(),
-            ..Scope::of_skew()
+            ..if self.rules.mode == Mode::Heal { Scope::default() } else { Scope::of_skew() }
         }
     }
 
     fn adopt(&mut self, now: Duration, cluster: &Cluster) {
         for (at, one) in moving::marked(cluster) {
             self.running.entry(one.name.clone()).or_insert_with(|| {
-                self.clearing.note(now, cluster, at, &one);
+                self.clearing.note(now, cluster, at, &one, self.rules.disk_limit);
                 Running::new(one, now)
             });
         }
@@ -276,7 +308,7 @@ impl Balancer {
                 Stage::Electing => round.elect.extend(may_act.then(|| name.clone())),
                 Stage::Astray(cause) => {
                     // Only the controller lists reassignments, so another target is not old news.
-                    let is_back = it.cancelled.is_some() && partition.replicas.iter().all(|id| it.one.from.contains(id));
+                    let is_back = it.cancelled.is_some() && partition.replicas.len() == it.one.from.len();
                     ended = (waited > PATIENCE || is_back || partition.target.is_some()).then(|| it.cancelled.unwrap_or(cause));
                 }
                 Stage::Copying => {
@@ -333,10 +365,12 @@ impl Balancer {
     }
 
     fn replan(&mut self, now: Duration, layout: &Layout<'_>, mut scope: Scope, timers: Timers, round: &mut Round) {
-        let is_full = |volumes: &[usize]| volumes.iter().any(|volume| layout.spaces[*volume].room(FULL) < 0);
+        let is_full = |volumes: &[usize]| volumes.iter().any(|volume| layout.spaces[*volume].room(layout.disk_limit.full()) < 0);
         let basis = (scope.due.clone(), layout.pause, layout.nodes.iter().map(|it| (it.id, it.obstacle, is_full(&it.volumes))).collect());
         let is_fresh = self.basis.as_ref().is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < PLAN_LIFE);
-        if is_fresh && !self.is_idle() {
+        // Nothing else takes a move off a plan that is only advice.
+        let is_outdated = |one: &Move| layout.cluster.find(&one.name).is_none_or(|at| layout.cluster.partitions[at].replicas != one.from);
+        if is_fresh && !self.is_idle() && (self.rules.acts() || !self.queue.iter().any(is_outdated)) {
             return;
         }
         if self.is_idle() || layout.pause.is_some() {
@@ -376,10 +410,12 @@ impl Balancer {
         self.skewed_since.retain(|measure, _| !plan.evened.contains(measure));
         self.evening.append(&mut plan.evened);
 
-        let told = std::mem::replace(&mut self.told, hindrances.iter().map(|it| (it.trouble, it.cause)).collect());
+        let is_among = |all: &[Hindrance], it: &Hindrance| all.iter().any(|other| (other.trouble, other.cause) == (it.trouble, it.cause));
+        let mut told = std::mem::take(&mut self.hindrances);
+        round.events.extend(hindrances.iter().filter(|it| !is_among(&told, it)).cloned().map(Event::Hindered));
         // A skew that was not looked for is still there.
-        self.told.extend(told.iter().copied().filter(|(trouble, cause)| is_at_rest && !trouble.is_serious() && *cause != Cause::Waiting));
-        round.events.extend(hindrances.into_iter().filter(|it| !told.contains(&(it.trouble, it.cause))).map(Event::Hindered));
+        told.retain(|it| is_at_rest && !it.trouble.is_serious() && it.cause != Cause::Waiting && !is_among(&hindrances, it));
+        self.hindrances = [hindrances, told].concat();
         if !plan.moves.is_empty() && plan.moves != self.queue {
             let bytes = plan.moves.iter().map(Move::bytes).fold(0, u64::saturating_add);
             round.events.push(Event::Planned { moves: plan.moves.len(), bytes });
@@ -391,7 +427,7 @@ impl Balancer {
     fn begin(&mut self, now: Duration, layout: &mut Layout<'_>, round: &mut Round) {
         let cluster = layout.cluster;
         // Healing waits only for other healing.
-        let (mut all, mut healing) = (Seats::default(), Seats::default());
+        let (mut all, mut healing) = (Seats::new(self.rules.max_moves), Seats::new(self.rules.max_moves));
         let mut seat = |one: &Move, leader: Option<i32>, must: bool| {
             let is_seated = must || if one.reason.is_healing() { &healing } else { &all }.are_free(one, leader);
             if is_seated {
@@ -414,10 +450,10 @@ impl Balancer {
             match moving::may_begin(layout, at, &one) {
                 Ok(volumes) if seat(&one, cluster.partitions[at].leader, false) => {
                     volumes.into_iter().for_each(|volume| layout.spaces[volume].free -= layout.parts[at].size);
-                    if !one.copies.is_empty() {
+                    if !one.copies.is_empty() && matches!(one.reason, Reason::Skew(_)) {
                         self.resting_until.insert(one.name.clone(), now + MOVES_EVERY);
                     }
-                    self.clearing.note(now, cluster, at, &one);
+                    self.clearing.note(now, cluster, at, &one, self.rules.disk_limit);
                     self.running.insert(one.name.clone(), Running::new(one.clone(), now));
                     round.begin.push(one);
                 }

@@ -10,7 +10,7 @@ use crate::band::TINY;
 use crate::cluster::Cluster;
 use crate::planner::Move;
 use crate::reasons::{Measure, Reason};
-use crate::volume::{self, RELIEVED, Volume};
+use crate::volume::{self, DiskLimit, Volume};
 
 /// The longest that files are expected to stay after the last move from their broker.
 const STAY: Duration = Duration::from_secs(120);
@@ -36,11 +36,12 @@ fn other(volume: &Volume) -> u64 {
 
 impl Clearing {
     /// Notes a move that begins. Only volumes whose free space may decide the next plan matter.
-    pub(crate) fn note(&mut self, now: Duration, cluster: &Cluster, at: usize, one: &Move) {
+    pub(crate) fn note(&mut self, now: Duration, cluster: &Cluster, at: usize, one: &Move, limit: DiskLimit) {
         for &id in one.from.iter().filter(|id| !one.to.contains(id) || one.copies.iter().any(|it| it.broker == **id)) {
             let volumes = volume::volumes(cluster.directories(id));
-            for (volume, directories) in volumes.iter().filter(|(it, _)| volumes.len() > 1 || it.room_up_to(RELIEVED) < 0) {
-                let matters = volume.room_up_to(RELIEVED) < 0 || matches!(one.reason, Reason::Skew(Measure::Directories) | Reason::Resumed);
+            for (volume, directories) in volumes.iter().filter(|(it, _)| volumes.len() > 1 || it.room_up_to(limit.relieved()) < 0) {
+                let matters =
+                    volume.room_up_to(limit.relieved()) < 0 || matches!(one.reason, Reason::Skew(Measure::Directories) | Reason::Resumed);
                 let stored = directories.iter().flat_map(|it| &it.replicas).find(|it| it.partition == at && !it.is_future);
                 if let Some(stored) = stored.filter(|_| matters) {
                     let fresh = Account { other: other(volume), moved: 0, until: now + STAY };

@@ -35,6 +35,8 @@ pub struct Partition {
     /// Why a copy could not be throttled.
     pub unthrottled: Option<Cause>,
     pub min_isr: usize,
+    /// Whether it is left as it is for the sake of an even load.
+    pub is_excluded: bool,
     /// The bytes of the largest replica on a disk. What is only in a bucket does not count.
     pub size: u64,
     /// The bytes that producers write in a second.
@@ -124,6 +126,12 @@ impl Cluster {
 
     pub(crate) fn directories(&self, id: i32) -> &[Directory] {
         self.brokers.get(&id).and_then(|broker| broker.directories.as_deref()).unwrap_or_default()
+    }
+
+    /// Returns the brokers that describe a directory for new replicas, and have no replica.
+    pub(crate) fn empty_brokers(&self) -> BTreeSet<i32> {
+        let is_open = |id: &i32| self.directories(*id).iter().any(|it| !it.is_cordoned && !it.is_offline);
+        self.brokers.keys().copied().filter(|id| is_open(id) && self.directories(*id).iter().all(|it| it.replicas.is_empty())).collect()
     }
 
     /// Returns why a replica is lost, if it is.

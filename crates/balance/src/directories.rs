@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use crate::band::{Gate, TINY};
 use crate::layout::Layout;
 use crate::reasons::{Measure, Reason};
-use crate::volume::RELIEVED;
 
 /// The gaps between two volumes at which evening begins and ends, in thousandths of their size.
 const BEGIN: i64 = 200;
@@ -32,13 +31,14 @@ fn even_two(layout: &mut Layout<'_>, node: usize, gate: Gate) -> bool {
         if gap <= begin {
             break;
         }
-        let is_free = |at: &usize| layout.parts[*at].size > TINY && !layout.parts[*at].is_resting && layout.bars_shifting(*at).is_none();
+        let is_free =
+            |at: &usize| layout.parts[*at].size > TINY && layout.parts[*at].spared.is_none() && layout.bars_shifting(*at).is_none();
         let mut chosen: Vec<usize> = (0..layout.parts.len()).filter(|at| layout.places(*at).contains(&from)).filter(is_free).collect();
         chosen.sort_by_key(|at| Reverse(layout.parts[*at].size));
         chosen.retain(|at| {
             let (size, was_uneven) = (layout.parts[*at].size, source.fullness() - target.fullness() > END);
             (source.free, target.free) = (source.free + size, target.free - size);
-            let is_taken = was_uneven && target.fullness() - source.fullness() <= END / 2 && target.room(RELIEVED) >= 0;
+            let is_taken = was_uneven && target.fullness() - source.fullness() <= END / 2 && target.room(layout.disk_limit.relieved()) >= 0;
             if !is_taken {
                 (source.free, target.free) = (source.free - size, target.free + size);
             }

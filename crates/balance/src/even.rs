@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::band::{Band, TINY, best_exchange, most_of};
 use crate::layout::Layout;
 use crate::reasons::{Cause, Measure, Reason};
-use crate::volume::RELIEVED;
 
 /// How many replicas of a broker are considered for one exchange, and how many are looked at to
 /// find them.
@@ -56,7 +55,7 @@ fn counts(layout: &Layout<'_>, at: usize, measure: Measure) -> bool {
 }
 
 fn bars(layout: &Layout<'_>, at: usize) -> Option<Cause> {
-    layout.bars_moving(at).or(layout.parts[at].is_resting.then_some(Cause::Resting))
+    layout.bars_moving(at).or(layout.parts[at].spared)
 }
 
 fn shelves(layout: &Layout<'_>, measure: Measure, is_wanted: impl Fn(usize) -> bool) -> Vec<Vec<Item>> {
@@ -129,7 +128,7 @@ impl Evening {
     /// Moves one replica, and returns its weight.
     fn give(&mut self, layout: &mut Layout<'_>, from: usize, to: usize, step: Step, cursor: &mut usize) -> Option<i64> {
         let mut limit = self.limit(step, layout.load_of(from, self.measure), layout.load_of(to, self.measure));
-        let room = layout.nodes[to].volumes.iter().map(|volume| layout.spaces[*volume].room(RELIEVED)).max()?;
+        let room = layout.nodes[to].volumes.iter().map(|volume| layout.spaces[*volume].room(layout.disk_limit.relieved())).max()?;
         let (shelf, rack) = (&self.shelves[from], layout.nodes[to].rack);
         if limit <= 0 || room < 0 || *cursor == shelf.len() {
             return None;
@@ -194,7 +193,7 @@ pub(crate) fn obstacle(layout: &Layout<'_>, measure: Measure) -> Option<(Cause, 
     let mut causes: BTreeMap<Cause, (i64, Vec<usize>)> = BTreeMap::new();
     for at in (0..layout.parts.len()).filter(|at| layout.holds(*at, from) && !layout.holds(*at, to)) {
         let cause = (!layout.keeps_racks(at, from, layout.nodes[to].rack)).then_some(Cause::Racks).or(bars(layout, at));
-        let cause = cause.or_else(|| layout.volume_for(at, to, RELIEVED).is_none().then_some(Cause::NoRoom));
+        let cause = cause.or_else(|| layout.volume_for(at, to, layout.disk_limit.relieved()).is_none().then_some(Cause::NoRoom));
         if let Some(cause) = cause.filter(|_| counts(layout, at, measure) && layout.weight(at, measure) <= limit) {
             let (weight, partitions) = causes.entry(cause).or_default();
             *weight += layout.weight(at, measure);

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use crate::band::{Band, Gate, ONE, TINY};
 use crate::cluster::{Cluster, Directory, Name};
 use crate::reasons::{Cause, Measure, Reason};
-use crate::volume::{self, RELIEVED};
+use crate::volume::{self, DiskLimit};
 
 /// No size or rate counts as larger than this, so that sums cannot overflow whatever a broker says.
 const LARGEST: u64 = 1 << 43;
@@ -20,6 +20,7 @@ const LARGEST: u64 = 1 << 43;
 pub struct Scope {
     /// Whether it may only reorder replicas and elect leaders.
     pub(crate) is_leaders_only: bool,
+    pub(crate) disk_limit: DiskLimit,
     /// The losses that have lasted long enough to be healed.
     pub(crate) due: BTreeSet<Reason>,
     pub(crate) gates: BTreeMap<Measure, Gate>,
@@ -96,7 +97,8 @@ pub(crate) struct Part {
     /// Why nothing about it may change.
     fixed: Option<Cause>,
     pub(crate) out_of_sync: usize,
-    pub(crate) is_resting: bool,
+    /// Why it is not copied for the sake of an even load.
+    pub(crate) spared: Option<Cause>,
     pub(crate) copied_for: Option<Reason>,
     pub(crate) reordered_for: Option<Measure>,
 }
@@ -104,6 +106,7 @@ pub(crate) struct Part {
 #[derive(Clone)]
 pub(crate) struct Layout<'a> {
     pub(crate) cluster: &'a Cluster,
+    pub(crate) disk_limit: DiskLimit,
     pub(crate) nodes: Vec<Node>,
     pub(crate) spaces: Vec<Space<'a>>,
     pub(crate) parts: Vec<Part>,
@@ -156,6 +159,7 @@ impl<'a> Layout<'a> {
         let losses = cluster.losses();
         let mut layout = Layout {
             cluster,
+            disk_limit: scope.disk_limit,
             nodes,
             spaces,
             parts: Vec::with_capacity(cluster.partitions.len()),
@@ -198,7 +202,7 @@ impl<'a> Layout<'a> {
                 layout.parts[at].fixed.get_or_insert(cause);
             }
         }
-        scope.resting.iter().filter_map(|name| cluster.find(name)).for_each(|at| layout.parts[at].is_resting = true);
+        scope.resting.iter().filter_map(|name| cluster.find(name)).for_each(|at| _ = layout.parts[at].spared.get_or_insert(Cause::Resting));
         layout
     }
 
@@ -214,7 +218,8 @@ impl<'a> Layout<'a> {
             let has_leader = it.leader.is_some_and(|id| self.cluster.loss(it, id).is_none());
             let fixed = if it.target.is_some() { Some(Cause::Moving) } else { (!has_leader).then_some(Cause::NoLeader) };
             let (size, rate) = (it.size.min(LARGEST) as i64, it.rate.min(LARGEST) as i64);
-            self.parts.push(Part { start, end: self.slots.len(), size, rate, fixed, out_of_sync, ..Part::default() });
+            let spared = it.is_excluded.then_some(Cause::Excluded);
+            self.parts.push(Part { start, end: self.slots.len(), size, rate, fixed, out_of_sync, spared, ..Part::default() });
             (start..self.slots.len()).for_each(|slot| self.load(at, self.slots[slot], 1));
         }
     }
@@ -375,7 +380,7 @@ impl<'a> Layout<'a> {
         #[cfg(test)]
         crate::tests::count_look();
         let is_possible = self.holds(at, from) && !self.holds(at, to) && self.keeps_racks(at, from, self.nodes[to].rack);
-        if is_possible { self.volume_for(at, to, RELIEVED) } else { None }
+        if is_possible { self.volume_for(at, to, self.disk_limit.relieved()) } else { None }
     }
 
     /// Moves a partition's replica from a broker to a volume. It keeps its position in the list.

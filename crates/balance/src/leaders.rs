@@ -19,7 +19,8 @@ const CHAINS: usize = 32;
 
 /// Returns whether the plan chooses the partition's leader.
 pub(crate) fn is_free(layout: &Layout<'_>, at: usize) -> bool {
-    layout.bars_reordering(at).is_none() && layout.nodes[layout.preferred(at)].obstacle.is_none()
+    let is_barred = layout.bars_reordering(at).is_some() || layout.parts[at].spared == Some(Cause::Excluded);
+    !is_barred && layout.nodes[layout.preferred(at)].obstacle.is_none()
 }
 
 fn present(layout: &Layout<'_>, at: usize) -> Option<usize> {

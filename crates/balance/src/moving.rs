@@ -7,14 +7,13 @@ use crate::cluster::{Cluster, Directory, Partition, Stored};
 use crate::layout::Layout;
 use crate::planner::{Destination, Move};
 use crate::reasons::{Cause, Reason};
-use crate::volume::{self, BRIM, FULL};
+use crate::volume::{self, BRIM};
 
 /// The most partitions that move at a time. It keeps the lists of throttled replicas below the limit
 /// for a config's value.
 const AT_ONCE: usize = 500;
 
-/// A broker takes part in 5 copies at a time, or in 100 of at most `QUICK` bytes.
-const SEATS: usize = 100;
+/// A copy of at most `QUICK` bytes takes one seat, and another one this many.
 const SEATS_OF_A_COPY: usize = 20;
 const QUICK: u64 = 1 << 20;
 
@@ -22,20 +21,24 @@ const QUICK: u64 = 1 << 20;
 const OVERFLOWING: i64 = 97;
 
 /// The moves that are running, by the brokers that send and receive them.
-#[derive(Default)]
 pub(crate) struct Seats {
+    of_broker: usize,
     moves: usize,
     taken: BTreeMap<i32, usize>,
 }
 
 impl Seats {
+    pub(crate) fn new(max_moves: usize) -> Seats {
+        Seats { of_broker: max_moves * SEATS_OF_A_COPY, moves: 0, taken: BTreeMap::new() }
+    }
+
     fn brokers(one: &Move, leader: Option<i32>) -> impl Iterator<Item = i32> {
         let sender = leader.filter(|_| one.copies.iter().any(|it| !one.from.contains(&it.broker)));
         one.copies.iter().map(|it| it.broker).chain(sender)
     }
 
     pub(crate) fn are_free(&self, one: &Move, leader: Option<i32>) -> bool {
-        self.moves < AT_ONCE && Seats::brokers(one, leader).all(|id| self.taken.get(&id).is_none_or(|taken| *taken < SEATS))
+        self.moves < AT_ONCE && Seats::brokers(one, leader).all(|id| self.taken.get(&id).is_none_or(|taken| *taken < self.of_broker))
     }
 
     pub(crate) fn take(&mut self, one: &Move, leader: Option<i32>) {
@@ -76,7 +79,7 @@ pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Ve
         let takes = |volume: &usize| {
             let space = &layout.spaces[*volume];
             let is_meant = directory.as_ref().is_none_or(|path| space.directories.iter().any(|it| it.path == *path && !it.is_cordoned));
-            let room = space.room(if one.reason.is_healing() { BRIM } else { FULL });
+            let room = space.room(if one.reason.is_healing() { BRIM } else { layout.disk_limit.full() });
             is_meant && space.is_open && (space.capacity == 0 || room - space.leaving >= layout.parts[at].size)
         };
         volumes.push(node.volumes.iter().copied().find(takes).ok_or(Obstacle::Passing(Cause::NoRoom))?);
@@ -127,7 +130,9 @@ pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<
         }
     };
     let failed = one.copies.iter().filter(|it| !one.from.contains(&it.broker)).find_map(failure);
-    failed.or_else(|| returned(cluster, partition, one).map(Cause::Returned))
+    // A new replica that is in sync is worth more than one that has only returned.
+    let has_arrived = partition.isr.iter().any(|id| !partition.replicas.contains(id));
+    failed.or_else(|| returned(cluster, partition, one).filter(|_| !has_arrived).map(Cause::Returned))
 }
 
 /// How a move stands.

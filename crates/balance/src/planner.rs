@@ -41,6 +41,15 @@ impl Move {
     pub fn bytes(&self) -> u64 {
         self.size.saturating_mul(self.copies.len() as u64)
     }
+
+    /// Returns the new replicas, as in `1,4` or `1,4:/data/b`.
+    pub fn destinations(&self) -> String {
+        let with_directory = |id: &i32| match self.copies.iter().find(|it| it.broker == *id).and_then(|it| it.directory.as_ref()) {
+            Some(path) => format!("{id}:{path}"),
+            None => id.to_string(),
+        };
+        self.to.iter().map(with_directory).collect::<Vec<_>>().join(",")
+    }
 }
 
 /// A broker's load before and after a plan.
@@ -147,7 +156,14 @@ pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
                 return;
             }
             left.append(&mut repair::spread_over_racks(layout));
-            OF_REPLICAS.into_iter().zip(&mut gates).for_each(|(measure, gate)| even_out(layout, measure, gate));
+            let [bytes, traffic, replicas] = &mut gates;
+            even_out(layout, Measure::Bytes, bytes);
+            even_out(layout, Measure::Traffic, traffic);
+            // A new broker that has got its bytes would otherwise get none of the small topics.
+            if (*bytes, *replicas) == (Gate::Open, Gate::Far) {
+                *replicas = Gate::Near;
+            }
+            even_out(layout, Measure::Replicas, replicas);
             if scope.gate(Measure::Directories) != Gate::Shut {
                 directories::even(layout, scope.gate(Measure::Directories));
             }

@@ -43,7 +43,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    pub(crate) fn is_healing(self) -> bool {
+    pub fn is_healing(self) -> bool {
         matches!(self, Reason::BrokerDown(_) | Reason::DiskFailed(_))
     }
 
@@ -101,6 +101,7 @@ pub enum Cause {
     Unreadable,
     Refused,
     Resting,
+    Excluded,
     NoBroker,
     NoRoom,
     OtherFiles,
@@ -145,6 +146,7 @@ impl Cause {
             Cause::Unreadable => ("unreadable", "the topic's configs cannot be read", "use a login that has DescribeConfigs on it"),
             Cause::Refused => ("refused", "the last try has failed", ""),
             Cause::Resting => ("resting", "a partition moves at most once in 6 hours", ""),
+            Cause::Excluded => ("excluded", "balancer.exclude.topics matches the topic", ""),
             Cause::NoBroker => ("noBroker", "no other broker can take a replica", "add a broker, or uncordon one"),
             Cause::NoRoom => ("noRoom", "no other volume has enough room", "add space or a broker, or lower retention"),
             Cause::OtherFiles => ("otherFiles", "files other than replicas fill it", "delete them, or add space"),
@@ -172,6 +174,19 @@ impl Cause {
 
     pub fn advice(self) -> Option<String> {
         Some(self.with_broker(self.words().2)).filter(|advice| !advice.is_empty())
+    }
+
+    /// Returns the next step if the balancer is the controller's, which takes no flags and to which only
+    /// ottla's brokers report.
+    pub fn advice_of_controller(self) -> Option<String> {
+        match self {
+            Cause::NoRack(_) => Some("set its broker.rack".to_owned()),
+            Cause::Silent(_) => Some(
+                "see 'ottla health'; with Apache Kafka's brokers or an earlier ottla, use 'ottla cluster rebalance --continuous'"
+                    .to_owned(),
+            ),
+            _ => self.advice(),
+        }
     }
 }
 
@@ -222,7 +237,7 @@ impl fmt::Display for Hindrance {
         match self.trouble {
             Trouble::Unmended(Reason::BrokerDown(id)) => write!(f, "broker {id} is down, and its replicas are not replaced"),
             Trouble::Unmended(Reason::DiskFailed(id)) => write!(f, "broker {id} has replicas offline, and they are not replaced"),
-            Trouble::Unmended(Reason::VolumeFull(id)) => write!(f, "a volume of broker {id} stays over 80 % full"),
+            Trouble::Unmended(Reason::VolumeFull(id)) => write!(f, "a volume of broker {id} stays too full"),
             Trouble::Unmended(Reason::Racks) => f.write_str("partitions stay unevenly spread over the racks"),
             Trouble::Unmended(Reason::Skew(measure)) => write!(f, "the brokers stay uneven in {measure}"),
             Trouble::Unmended(Reason::Election | Reason::Resumed) | Trouble::Paused => f.write_str("nothing is evened out"),

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::band::TINY;
 use crate::layout::{Layout, Scope};
 use crate::reasons::{Cause, Measure, Reason};
-use crate::volume::{BRIM, FULL, RELIEVED};
+use crate::volume::BRIM;
 
 /// What is not mended, why, and the partition if the cause is about one.
 pub(crate) type Left = Vec<(Reason, Cause, Option<usize>)>;
@@ -53,7 +53,7 @@ fn replacement(layout: &Layout<'_>, scope: &Scope, at: usize, from: usize) -> Re
     let mut candidates = (0..layout.nodes.len()).filter(may_take).peekable();
     candidates.peek().ok_or(Cause::NoBroker)?;
     let rank = |node: usize| {
-        let roomy = layout.volume_for(at, node, FULL);
+        let roomy = layout.volume_for(at, node, layout.disk_limit.full());
         let volume = roomy.or_else(|| layout.volume_for(at, node, BRIM))?;
         let crowd = layout.crowd(at, from, layout.nodes[node].rack);
         let has_refused = scope.refusing.contains(&(partition.name.clone(), layout.nodes[node].id));
@@ -73,7 +73,7 @@ fn elsewhere(layout: &Layout<'_>, at: usize, from: usize, most: usize) -> Result
             continue;
         }
         let crowd = layout.crowd(at, from, layout.nodes[node].rack);
-        match layout.volume_for(at, node, RELIEVED) {
+        match layout.volume_for(at, node, layout.disk_limit.relieved()) {
             Some(_) if crowd > most => cause = Cause::Racks,
             Some(volume) => best = Some(best.map_or((crowd, load, volume), |best| (crowd, load, volume).min(best))),
             None if cause == Cause::NoBroker => cause = Cause::NoRoom,
@@ -88,7 +88,8 @@ pub(crate) fn relieve(layout: &mut Layout<'_>, scope: &Scope) -> Left {
     let mut left = Left::new();
     for volume in 0..layout.spaces.len() {
         let from = layout.spaces[volume].node;
-        if layout.spaces[volume].room(if scope.relieving.contains(&layout.nodes[from].id) { RELIEVED } else { FULL }) >= 0 {
+        let limit = if scope.relieving.contains(&layout.nodes[from].id) { layout.disk_limit.relieved() } else { layout.disk_limit.full() };
+        if layout.spaces[volume].room(limit) >= 0 {
             continue;
         }
         let reason = Reason::VolumeFull(layout.nodes[from].id);
@@ -103,12 +104,14 @@ pub(crate) fn relieve(layout: &mut Layout<'_>, scope: &Scope) -> Left {
         for is_local in [true, false] {
             // The largest that are not too large go first, and then the smallest that is enough.
             for (at, may_exceed) in held.iter().rev().map(|at| (*at, false)).chain(held.iter().map(|at| (*at, true))) {
-                let excess = -layout.spaces[volume].room(RELIEVED);
+                let excess = -layout.spaces[volume].room(layout.disk_limit.relieved());
                 if excess <= 0 || (layout.parts[at].size > excess && !may_exceed) || !layout.places(at).contains(&volume) {
                     continue;
                 }
                 let found = if is_local {
-                    layout.bars_shifting(at).map_or_else(|| layout.volume_for(at, from, RELIEVED).ok_or(Cause::NoRoom), Err)
+                    layout
+                        .bars_shifting(at)
+                        .map_or_else(|| layout.volume_for(at, from, layout.disk_limit.relieved()).ok_or(Cause::NoRoom), Err)
                 } else {
                     elsewhere(layout, at, from, layout.crowd(at, from, layout.nodes[from].rack))
                 };
@@ -118,7 +121,7 @@ pub(crate) fn relieve(layout: &mut Layout<'_>, scope: &Scope) -> Left {
                 }
             }
         }
-        if layout.spaces[volume].room(FULL) < 0 {
+        if layout.spaces[volume].room(layout.disk_limit.full()) < 0 {
             left.push(obstacle.map_or((reason, Cause::OtherFiles, None), |(cause, at)| (reason, cause, Some(at))));
         }
     }

@@ -27,7 +27,7 @@ impl Rest {
         for space in layout.spaces.iter().filter(|it| it.is_open) {
             loads.extend([(space.capacity, TINY), (space.capacity - space.free, TINY)]);
         }
-        let barred = (0..layout.parts.len()).filter(|at| layout.parts[*at].is_resting || layout.bars_moving(*at).is_some()).count();
+        let barred = (0..layout.parts.len()).filter(|at| layout.parts[*at].spared.is_some() || layout.bars_moving(*at).is_some()).count();
         Rest { brokers: layout.nodes.iter().map(|it| (it.id, it.rack, it.obstacle)).collect(), barred, loads }
     }
 

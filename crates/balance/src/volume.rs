@@ -2,10 +2,28 @@
 
 use crate::cluster::Directory;
 
-/// Replicas leave a volume that is fuller than this, in percent.
-pub(crate) const FULL: i64 = 80;
-/// They leave until it is this full, and arrive only where it stays so.
-pub(crate) const RELIEVED: i64 = 75;
+/// How full a volume may be, in percent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskLimit(pub u8);
+
+impl Default for DiskLimit {
+    fn default() -> DiskLimit {
+        DiskLimit(80)
+    }
+}
+
+impl DiskLimit {
+    /// Replicas leave a volume that is fuller than this.
+    pub(crate) fn full(self) -> i64 {
+        i64::from(self.0)
+    }
+
+    /// They leave until it is this full, and arrive only where it stays so.
+    pub(crate) fn relieved(self) -> i64 {
+        self.full() - 5
+    }
+}
+
 /// A replica that is needed may fill a volume this far. The rest is for the records that arrive
 /// meanwhile.
 pub(crate) const BRIM: i64 = 95;

@@ -459,9 +459,13 @@ export const deleteGroup = route('group/delete');
  * @typedef {{id: number, role: 'leader'|'follower'|'observer', end: Long, lag: Long, lastFetchMs: number|null}} Voter
  * @typedef {{name: string, level: number|null, min: number, max: number}} Feature
  * @typedef {{topic: string, partition: number, replicas: number[], adding: number[], removing: number[]}} Move
+ * @typedef {{topic: string, partition: number, replicas: number[], newReplicas: number[], logDirs: {nodeId: number, logDir: string}[], state: string,
+ *   message: string, bytes: number, copiedBytes?: number, elapsedMs?: number, problem?: string|null}} BalancerMove
+ * @typedef {{state: string, message: string, advice: string|null, moving: BalancerMove[], planned: BalancerMove[], ended: BalancerMove[],
+ *   unmended: {message: string, advice: string|null}[], notes: string[]}} Balancer
  * @type {Route<{}, Freshness & {
  *   rows: Broker[], quorum: {leader: number, epoch: number, highWatermark: Long, nodes: Voter[]}|null,
- *   features: Feature[], moves: Move[]}>}
+ *   features: Feature[], moves: Move[], balancer: Balancer|null}>}
  */
 export const brokers = route('brokers');
 

@@ -23,6 +23,7 @@ use crate::operator::{CROWD, TierMode};
 use crate::plan::TOPICS;
 use crate::service;
 use crate::violation::{Violation, require};
+use crate::witness::balancer::throttle;
 use crate::witness::segments::list;
 use crate::world::{Client, World, registered, topics};
 
@@ -266,6 +267,9 @@ fn trouble(world: &World<'_>) -> Option<String> {
                 return Some(format!("{}-{index} is {partition:?}", topic.name));
             }
         }
+    }
+    if let Some(throttle) = throttle(&image) {
+        return Some(format!("the balancer keeps {throttle}"));
     }
     if let Some((_, (_, output))) = world.tools.iter().find(|(_, (end, _))| end.is_none()) {
         return Some(format!("a tool has not ended: {output}"));

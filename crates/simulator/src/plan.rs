@@ -95,6 +95,8 @@ pub(crate) struct Plan {
     /// Groups and transactions are most of the work, so some histories have none.
     pub(crate) clients: Vec<Role>,
     pub(crate) tiering: Option<Tiering>,
+    /// Whether the controller moves replicas by itself. Otherwise it only advises.
+    pub(crate) balances: bool,
     settings: Vec<(&'static str, u64)>,
 }
 
@@ -122,6 +124,7 @@ impl Plan {
             group_protocol: pick(random, &["classic", "consumer"]),
             clients,
             tiering: None,
+            balances: false,
             settings: vec![
                 ("log.roll.ms", pick(random, &[1500, 5000, 15_000])),
                 ("log.flush.offset.checkpoint.interval.ms", checkpoint_ms),
@@ -178,6 +181,7 @@ impl Plan {
             lines.push(format!("controller.quorum.voters={}", self.voters()));
         }
         lines.extend(self.syncs_all.then(|| "log.flush.interval.messages=1".to_owned()));
+        lines.extend((self.balances && self.controllers.contains(&id)).then(|| BALANCER_SETTINGS.to_owned()));
         lines.extend(self.settings.iter().map(|(name, value)| format!("{name}={value}")));
         if let Some(tiering) = &self.tiering {
             lines.extend(tiering.settings.iter().map(|(name, value)| format!("{name}={value}")));
@@ -233,6 +237,10 @@ share.coordinator.state.topic.replication.factor=3
 share.coordinator.state.topic.min.isr=2
 share.coordinator.state.topic.prune.interval.ms=20000
 ";
+
+const BALANCER_SETTINGS: &str = "balancer.mode=balance
+balancer.broker.failure.ms=4000
+balancer.skew.ms=8000";
 
 const TIERED_SETTINGS: &str = "
 remote.log.storage.system.enable=true

@@ -76,6 +76,7 @@ impl<'a> World<'a> {
     pub(crate) fn new(seed: u64, is_tiered: bool, programs: &'a Programs, root: &Path) -> World<'a> {
         let mut random = Random::new(seed);
         let mut plan = Plan::new(&mut random);
+        plan.balances = seed.is_multiple_of(2);
         let mut kernel = Kernel::new(Random::new(random.next_u64()));
         kernel.network.max_latency_ns = [1, 1, 10][random.below(3) as usize] * MILLISECOND;
         kernel.max_sync_ns = [1, 5, 40][random.below(3) as usize] * MILLISECOND;

@@ -4,9 +4,10 @@
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: it is an error if a broker is too
 //! old for a request, and `unregister` needs `--force` for a broker with a last replica. Beyond
 //! Kafka: `--dry-run`, a question on a terminal before a broker is unregistered, and the commands
-//! that add and remove brokers ([`resize`]), heal and even them out ([`rebalance`]) or verify their
-//! disks ([`scrub`]). Source: `org.apache.kafka.tools.ClusterTool`.
+//! that add and remove brokers ([`resize`]), heal and even them out ([`rebalance`], [`balancer`]) or
+//! verify their disks ([`scrub`]). Source: `org.apache.kafka.tools.ClusterTool`.
 
+mod balancer;
 mod plan;
 mod rebalance;
 mod resize;
@@ -68,6 +69,7 @@ const COMMANDS: Commands = Commands {
         ToolCommand { name: "drain", options: &RESIZING },
         ToolCommand { name: "decommission", options: &RESIZING },
         ToolCommand { name: "rebalance", options: &REBALANCING },
+        ToolCommand { name: "balancer", options: &CONNECTION },
         ToolCommand { name: "scrub", options: &[CONNECTION[0], CONNECTION[2], CONNECTION[3], "id"] },
         ToolCommand {
             name: "unregister-controller",
@@ -107,6 +109,8 @@ fn command() -> Command {
              drain                  Cordon a broker, and move all its replicas to the others\n  \
              decommission           Drain a broker, wait until it has stopped, and unregister it\n  \
              rebalance              Replace lost replicas, relieve full disks, and even out racks, leaders and load\n  \
+             balancer status        Show what the controller's balancer moves or advises, and why\n  \
+             balancer pause         Keep it from beginning moves, until 'balancer resume'\n  \
              unregister             Forget a broker that will not come back\n  \
              unregister-controller  Forget a controller that will not come back\n  \
              scrub                  Have brokers verify every batch on their disks now, and repair the damage\n\n\
@@ -115,13 +119,14 @@ fn command() -> Command {
              kafka-cluster add-broker --bootstrap-server localhost:9092 --id 4 --throttle 50m\n  \
              kafka-cluster decommission --bootstrap-server localhost:9092 --id 3 --dry-run\n  \
              kafka-cluster rebalance --bootstrap-server localhost:9092 --dry-run\n  \
+             kafka-cluster balancer status --bootstrap-server localhost:9092\n  \
              kafka-cluster unregister --bootstrap-server localhost:9092 --id 3",
         );
     args::with_general_args(command)
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let command = COMMANDS.chosen(options)?;
+    let command = COMMANDS.chosen_with_verb(options, &["balancer"])?;
     options.one_kind_of_server()?;
     // Kafka 4.3 lacks the other commands, and the compatible mode would answer their questions
     // with yes.
@@ -135,6 +140,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         _ => None,
     };
     let rebalancing = (command == "rebalance").then(|| rebalance::Request::read(options)).transpose()?;
+    let verb = if command == "balancer" { balancer::Verb::read(options)? } else { balancer::Verb::Status };
     let scrubbed = (command == "scrub").then(|| broker_ids(options)).transpose()?;
     let node = match command {
         "unregister" | "unregister-controller" => Some(node_id(options)?),
@@ -153,6 +159,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         ("api-versions", ..) => broker_api_versions::show(session, admin).await,
         (.., Some(request)) => Box::pin(resize::run(session, admin, request)).await,
         (.., Some(request), _) => Box::pin(rebalance::run(session, admin, request)).await,
+        ("balancer", ..) => Box::pin(balancer::run(session, admin, verb)).await,
         ("scrub", ..) => Box::pin(scrub::run(session, admin, scrubbed.as_deref().unwrap_or_default())).await,
         _ => list_endpoints(session, admin, fenced).await,
     })

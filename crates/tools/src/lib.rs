@@ -244,6 +244,7 @@ pub mod internal {
     use crate::check::CheckStart;
     pub use crate::decisions::*;
     pub use crate::losses::config_loss;
+    pub use crate::moves::balancer_status::balancer_status;
     pub use crate::tiered::tier_sizes;
     pub use crate::units::resolve as resolve_unit;
 

@@ -1,6 +1,7 @@
 //! Clusters of three nodes: real processes on loopback, with short timeouts. The tests wait for what
 //! must happen, never for a time.
 
+mod balancer;
 mod coordinators;
 mod copy;
 mod damage;

@@ -8,7 +8,7 @@ use super::*;
 use crate::broker::metrics::{get, page_with_quorum};
 
 /// Gives a node an endpoint for metrics, and returns its address.
-fn with_metrics(node: &Node) -> String {
+pub(super) fn with_metrics(node: &Node) -> String {
     let address = free_address().to_string();
     let text = std::fs::read_to_string(&node.properties).expect("read");
     std::fs::write(&node.properties, format!("{text}metrics.listener={address}\n")).expect("written");

@@ -16,7 +16,7 @@ fn skews(report: &str) -> Vec<String> {
     kinds.chain((check["status"] != "warning").then(|| check["status"].as_str().expect("a status").to_owned())).collect()
 }
 
-fn throttles(said: &str) -> Vec<&str> {
+pub(super) fn throttles(said: &str) -> Vec<&str> {
     said.split_whitespace().filter(|word| word.contains("throttled") && !word.contains("CONFIG:")).collect()
 }
 

@@ -13,12 +13,12 @@ fn continuous() -> Balancer {
 }
 
 /// Returns four brokers that are even, and each have two of four partitions.
-fn ring() -> World {
+pub(super) fn ring() -> World {
     (1..=4).fold(World::of("----"), |world, id| world.with("t", 1, &[id, id % 4 + 1], 100))
 }
 
 /// Returns a cluster whose third broker is empty.
-fn lopsided() -> World {
+pub(super) fn lopsided() -> World {
     World::of("---").with("t", 15, &[1, 2], 100).with("t", 15, &[2, 1], 100)
 }
 
@@ -31,7 +31,7 @@ fn hindered(round: &Round) -> Vec<Cause> {
 }
 
 /// Runs a round now and one after a time, and returns the second.
-fn after(world: &mut World, balancer: &mut Balancer, time: Duration) -> Round {
+pub(super) fn after(world: &mut World, balancer: &mut Balancer, time: Duration) -> Round {
     assert_eq!(world.round(balancer, SECOND).begin, []);
     world.round(balancer, time)
 }

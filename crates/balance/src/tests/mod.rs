@@ -1,6 +1,7 @@
 //! Tests of plans and rounds against a model of a cluster.
 
 mod guards;
+mod rules;
 mod simulation;
 mod steps;
 mod world;

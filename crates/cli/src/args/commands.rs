@@ -35,6 +35,11 @@ impl Commands {
     /// Returns the name of the command that was typed. Returns an error if there is no command or
     /// more than one, or if an option belongs to another command.
     pub fn chosen(&self, options: &Options) -> Result<&'static str, Usage> {
+        self.chosen_with_verb(options, &[])
+    }
+
+    /// As [`Commands::chosen`], but one more word may follow each of the commands `with_verb`.
+    pub fn chosen_with_verb(&self, options: &Options, with_verb: &[&str]) -> Result<&'static str, Usage> {
         let choices = || self.names().collect::<Vec<_>>().join(", ");
         let typed = match options.stray() {
             [] => return Err(options.mistake("too few arguments", format!("COMMAND is missing, one of {}", choices()))),
@@ -45,7 +50,7 @@ impl Commands {
             let hint = near.map_or_else(|| format!("choose one of {}", choices()), |near| format!("did you mean '{near}'?"));
             return Err(Usage(format!("invalid choice: '{typed}'; {hint}")));
         };
-        if let [_, words @ ..] = options.stray()
+        if let Some(words) = options.stray().get(1 + usize::from(with_verb.contains(&command.name))..)
             && !words.is_empty()
         {
             return Err(Usage(format!("unrecognized arguments: '{}'", words.join(" "))));

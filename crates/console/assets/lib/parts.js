@@ -43,6 +43,7 @@ export const badge = (text, tone = 'plain') => html`<span class="badge ${tone}">
 /** @type {Record<string, Tone>} */
 const TONES = {
   Stable: 'ok', Running: 'ok', Up: 'ok', Allow: 'ok', Failed: 'problem', Error: 'problem', Down: 'problem', Deny: 'problem', Stalled: 'problem', Hanging: 'problem',
+  Done: 'ok', Blocked: 'problem', Misconfigured: 'problem', Advising: 'warning', Abandoned: 'warning',
   'Preparing rebalance': 'warning', 'Completing rebalance': 'warning', 'Not ready': 'warning', Unassigned: 'warning', Restarting: 'warning', Paused: 'warning',
 };
 

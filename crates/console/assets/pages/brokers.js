@@ -10,6 +10,7 @@ import { useLoad } from '../lib/load.js';
 import { badge, faint, figures, heading, link, loaded, section, state } from '../lib/parts.js';
 import { href } from '../lib/place.js';
 import { pagedTable, table } from '../lib/table.js';
+import { balancer } from './balancer.js';
 import { Configs } from './configs.js';
 
 /** A follower of the quorum fetches twice a second. */
@@ -65,7 +66,7 @@ export function Brokers() {
   const actions = html`<a class="button" href=${href(['brokers', ''])}>Configs of all</a>${action('elect', 'Elect leaders')}${action('move', 'Move partitions')}`;
   return html`
     ${heading(html`Brokers <small>${load.data?.rows.length}</small>`, actions)}
-    ${loaded(load, ({ rows, quorum, features, moves }) => html`
+    ${loaded(load, ({ rows, quorum, features, moves, balancer: status }) => html`
       ${pagedTable('Brokers', rows, [
         ['Broker', (it) => html`<a class="name" href=${href(['brokers', it.id])}>Broker ${it.id}</a>`],
         ['State', stateOf],
@@ -84,6 +85,7 @@ export function Brokers() {
         ['Removing', (it) => it.removing.join(', ')],
         ['Actions', (it) => rowAction('cancel', 'Cancel', `${it.topic}-${it.partition}`), 'end'],
       ]))}
+      ${status && (rows.length > 1 || rows.some((it) => it.disks.length > 1)) && balancer(status)}
       <div class="columns">
         ${quorum && section('Quorum', table('Quorum', quorum.nodes, [
           ['Node', (it) => it.id],

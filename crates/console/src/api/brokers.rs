@@ -1,11 +1,11 @@
-//! The brokers, the quorum, the features, and the moves of leaders and replicas.
+//! The brokers, the quorum, the features, the balancer, and the moves of leaders and replicas.
 
 use std::collections::BTreeMap;
 
 use ottla_cli::brokers::Registered;
 use ottla_client::admin::{ElectionType, QuorumInfo, QuorumReplica, TopicPartitionInfo};
 use ottla_client::{ErrorCode, TopicPartition};
-use ottla_tools::internal::{check_moves, election_outlook};
+use ottla_tools::internal::{balancer_status, check_moves, election_outlook};
 use ottla_wire::common::inert::shell_word;
 use serde_json::{Value, json};
 
@@ -32,13 +32,14 @@ fn quorum(info: &QuorumInfo) -> Value {
 pub(crate) async fn list(call: &Call) -> Result<Value> {
     let (view, admin) = (call.sampler.view().await?, call.admin().await?);
     let mut gaps: Vec<Problem> = Vec::new();
-    let (mut registered, mut voters, mut features, mut moves) = (None, None, None, None);
+    let (mut registered, mut voters, mut features, mut moves, mut balancer) = (None, None, None, None, None);
     if view.stale.is_none() {
         let answers = tokio::join!(
             Registered::of(admin),
             admin.describe_metadata_quorum(),
             admin.describe_features(None),
-            admin.list_partition_reassignments(None)
+            admin.list_partition_reassignments(None),
+            balancer_status(admin)
         );
         let mut note =
             |error: ottla_client::ClientError, what: &str| gaps.push(Problem::from(error).of(&format!("{what} cannot be shown")));
@@ -46,6 +47,8 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
         voters = answers.1.map_err(|error| note(error, "the quorum")).ok();
         features = answers.2.map_err(|error| note(error, "features")).ok();
         moves = answers.3.map_err(|error| note(error, "moves")).ok();
+        // Both need the same right, so one gap is enough.
+        balancer = moves.as_ref().and_then(|_| answers.4.map_err(|error| note(error, "the balancer")).ok());
     }
     // For each broker: the partitions that it leads, has, and leads without being preferred.
     let mut counts: BTreeMap<i32, [usize; 3]> = view.snapshot.brokers.iter().map(|id| (*id, [0; 3])).collect();
@@ -67,7 +70,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
             "disks": disks.collect::<Value>(),
         })
     };
-    let mut answer = view.dated(json!({"quorum": voters.as_ref().map(quorum)}));
+    let mut answer = view.dated(json!({"quorum": voters.as_ref().map(quorum), "balancer": balancer}));
     answer["rows"] = counts.into_iter().map(row).collect();
     answer["features"] = Value::from_iter(features.iter().flat_map(|all| {
         all.supported

@@ -19,6 +19,8 @@ use tokio::sync::{Notify, watch};
 use super::access::{Access, AccessControl};
 use super::authentication::Authentication;
 use super::backup::state::Backups;
+use super::balancing::desk::Desk;
+use super::balancing::status::Board;
 use super::config::{BrokerConfig, DynamicConfig};
 use super::controller_link::heartbeat_connections::HeartbeatConnections;
 use super::coordinators::add_partitions_to_txn::AddPartitionsToTxn;
@@ -55,6 +57,9 @@ pub(crate) struct Node {
     /// The current configs; see [`Node::config`].
     pub(crate) dynamic_config: Arc<DynamicConfig>,
     pub(crate) authentication: Arc<Authentication>,
+    /// Where the balancer meets the brokers, while this node is the active controller.
+    pub(crate) balancer_desk: Desk,
+    pub(crate) balancer_status: Board,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) cluster_id: String,
     pub(crate) controller: ControllerHandle,

@@ -16,6 +16,7 @@
 //! | `remote_reads` | reads of the records that only the bucket has |
 //! | `tiering` | the uploads and the expiry of remote segments |
 //! | `backup` | what a restore needs in the bucket beside the tiered segments |
+//! | `balancing` | the balancer of the active controller, and what brokers tell it |
 //! | `inter_broker` | calls to the other brokers of the cluster |
 //! | [`quorum`] | the metadata log, Raft and the controller |
 //! | `controller_link` | what connects a broker with a controller in another process |
@@ -48,6 +49,7 @@
 mod access;
 mod authentication;
 mod backup;
+mod balancing;
 pub mod config;
 mod context;
 pub(crate) mod controller_link;

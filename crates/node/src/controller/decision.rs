@@ -73,6 +73,7 @@ fn cause(controller: &Controller, operation: &Operation, deeds: &Deeds) -> Strin
     let cause = match operation {
         Operation::AlterPartition(request) => return format!("their leader, broker {}, reported who keeps up", request.broker_id),
         Operation::AssignReplicasToDirs(request) => return format!("broker {} reported where its replicas are", request.broker_id),
+        Operation::Balance(_) => "the balancer (balancer.mode)",
         Operation::BrokerHeartbeat(request) => cause_in_heartbeat(request, deeds),
         Operation::BrokerRegistration(request) => cause_of_registration(controller, request),
         Operation::ControllerRegistration(_) => "the controller has started or taken over",

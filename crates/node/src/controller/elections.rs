@@ -67,7 +67,7 @@ impl Controller {
         ControllerResult { records, response: ElectLeadersResponse { replica_election_results: results, ..Default::default() } }
     }
 
-    fn elect_leader(&self, name: &str, index: i32, election: Election, records: &mut Vec<VersionedRecord>) -> ApiError {
+    pub(super) fn elect_leader(&self, name: &str, index: i32, election: Election, records: &mut Vec<VersionedRecord>) -> ApiError {
         let Some(topic) = self.image.topics.topic(name) else {
             return ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("No such topic as {name}"));
         };

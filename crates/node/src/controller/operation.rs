@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use super::balancer::{BalancerOutcome, BalancerStep};
 use super::tokens::{TokenOperation, TokenSweep};
 use super::{Controller, ControllerResult};
 use crate::protocol::error_code::ErrorCode;
@@ -37,19 +38,19 @@ pub enum PeriodicTask {
 }
 
 macro_rules! operations {
-    ($($name:ident($request:ty) -> $response:ty),* $(,)?) => {
+    ($($(#[$hidden:meta])? $name:ident($request:ty) -> $response:ty),* $(,)?) => {
         /// A decision that the active controller must make.
         #[derive(Debug, Clone, PartialEq)]
         #[non_exhaustive]
         pub enum Operation {
-            $($name($request),)*
+            $($(#[$hidden])? $name($request),)*
         }
 
         /// The response to the [`Operation`] of the same name.
         #[derive(Debug, Clone, PartialEq)]
         #[non_exhaustive]
         pub enum OperationResponse {
-            $($name($response),)*
+            $($(#[$hidden])? $name($response),)*
         }
 
         impl Operation {
@@ -63,6 +64,7 @@ macro_rules! operations {
         }
 
         $(
+            $(#[$hidden])?
             impl From<$request> for Operation {
                 fn from(request: $request) -> Operation {
                     Operation::$name(request)
@@ -70,6 +72,7 @@ macro_rules! operations {
             }
 
             /// If the response belongs to another operation, the error contains it unchanged.
+            $(#[$hidden])?
             impl TryFrom<OperationResponse> for $response {
                 type Error = OperationResponse;
 
@@ -92,6 +95,8 @@ operations! {
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse,
     AlterUserScramCredentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse,
     AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse,
+    #[doc(hidden)]
+    Balance(BalancerStep) -> BalancerOutcome,
     BrokerHeartbeat(BrokerHeartbeatRequest) -> BrokerHeartbeatResponse,
     BrokerRegistration(BrokerRegistrationRequest) -> BrokerRegistrationResponse,
     ControllerRegistration(ControllerRegistrationRequest) -> ControllerRegistrationResponse,
@@ -152,6 +157,7 @@ impl Controller {
                 self.alter_user_scram_credentials(request).map(Response::AlterUserScramCredentials)
             }
             Operation::AssignReplicasToDirs(request) => self.assign_replicas_to_directories(request).map(Response::AssignReplicasToDirs),
+            Operation::Balance(step) => self.balance(step).map(Response::Balance),
             Operation::BrokerHeartbeat(request) => self.heartbeat(request).map(Response::BrokerHeartbeat),
             Operation::BrokerRegistration(request) => self.register_broker(request).map(Response::BrokerRegistration),
             Operation::ControllerRegistration(request) => self.register_controller(request).map(Response::ControllerRegistration),

@@ -57,7 +57,7 @@ impl Controller {
         ControllerResult { records, response }
     }
 
-    fn reassign(
+    pub(super) fn reassign(
         &self,
         name: &str,
         wanted: &ReassignablePartition,

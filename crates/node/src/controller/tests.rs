@@ -1,3 +1,4 @@
+mod balancer;
 mod decisions;
 mod handover;
 mod invariants;

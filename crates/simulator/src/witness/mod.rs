@@ -4,6 +4,7 @@
 //! a node tells anybody that something is committed, the witness reads it from that node's disk.
 //! From then on every leader must have it, and every replica that is in sync.
 
+pub(crate) mod balancer;
 pub(crate) mod files;
 mod ledger;
 mod metadata;
@@ -361,6 +362,10 @@ impl Witness {
                 let is_dropped = |id: &&i32| old.elr.contains(id) && !new.elr.contains(id) && !new.isr.contains(id);
                 let dropped = returned.iter().find(is_dropped);
                 require!(dropped.is_none(), "a_clean_stop_counts", "{}-{index}: {dropped:?} has left the ELR", topic.name);
+                if balancer::has_begun(&before, (&topic.name, index), old, new) {
+                    self.reach("moves of the balancer");
+                    balancer::check_move(&format!("{}-{index}", topic.name), old, new)?;
+                }
                 if old.replicas.iter().any(|id| !new.replicas.contains(id)) {
                     self.to_keep.retain(|(_, key, ..)| *key != (topic.id, index));
                     self.at_start.retain(|(_, key), _| *key != (topic.id, index));

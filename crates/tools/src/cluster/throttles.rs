@@ -1,16 +1,14 @@
 //! The throttles of `add-broker`, `drain`, `decommission` and `rebalance`, which remove only what
 //! they have set.
 //!
-//! A command may be killed and run again on another machine, so the cluster itself must say which
-//! throttles are the command's. Brokers read the entries of a topic's list of throttled replicas as
-//! numbers, and leading zeros mean nothing to them. The commands use them as marks: `07:3` is their
-//! entry for partition 7 on broker 3, and `07:03` says that they have set that broker's rate too.
-//! `rebalance` writes `007:03`, and `007:003` for the rate of moves between that broker's directories.
+//! A command may be killed and run again on another machine, so it finds its throttles by their
+//! [`marks`].
 //!
 //! Invariant: the marks are written before a rate, and removed after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_balance::marks::{self, DIRECTORY, FOLLOWER, LEADER, LISTS, OF_REBALANCING, OF_RESIZING, SIDES, Side, is_own, mark, numbers};
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
@@ -29,47 +27,10 @@ use crate::session::Session;
 /// The topics that take no throttle from `rebalance`, which goes on with the others.
 pub(super) type Refusals = BTreeMap<String, ClientError>;
 
-/// The names of the configs for one side of a copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Side {
-    replicas: &'static str,
-    rate: &'static str,
-    /// What stands before a broker whose rate the command has set.
-    mark: &'static str,
-}
-
-const LEADER: Side = Side { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate", mark: "0" };
-const FOLLOWER: Side = Side { replicas: "follower.replication.throttled.replicas", rate: "follower.replication.throttled.rate", mark: "0" };
-/// This rate holds for all moves between directories, so the list only keeps the marks.
-const DIRECTORY: Side = Side { replicas: FOLLOWER.replicas, rate: "replica.alter.log.dirs.io.max.bytes.per.second", mark: "00" };
-const SIDES: [Side; 3] = [LEADER, FOLLOWER, DIRECTORY];
-
-/// The configs of a topic that list its throttled replicas.
-pub(super) const LISTS: [&str; 2] = [LEADER.replicas, FOLLOWER.replicas];
-
-/// What stands before the partition in the entries of each command.
-const OF_RESIZING: &str = "0";
-const OF_REBALANCING: &str = "00";
-
 /// The throttled replicas, by topic and config.
 type Lists = BTreeMap<(String, &'static str), BTreeSet<String>>;
 
 type Changes = BTreeMap<ConfigResource, Vec<AlterConfigOp>>;
-
-/// Returns the leading zeros of a number.
-fn mark(number: &str) -> &str {
-    &number[..number.len().saturating_sub(number.trim_start_matches('0').len().max(1))]
-}
-
-fn is_own(owner: &str, entry: &str) -> bool {
-    entry.split_once(':').is_some_and(|(partition, _)| mark(partition) == owner)
-}
-
-/// Returns the partition and the broker of an entry.
-fn numbers(entry: &str) -> Option<(i32, i32)> {
-    let (partition, broker) = entry.split_once(':')?;
-    partition.parse().ok().zip(broker.parse().ok())
-}
 
 /// Returns the rate that an own entry of this list marks as the command's too.
 fn rate_of(list: &str, entry: &str) -> Option<(i32, Side)> {
@@ -103,7 +64,7 @@ async fn lists(admin: &Admin, topics: BTreeSet<&str>) -> Result<Lists, ClientErr
         };
         for list in LISTS {
             let value = configs.iter().find(|config| config.name == list).and_then(|config| config.value.as_deref());
-            for entry in value.unwrap_or_default().split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+            for entry in marks::entries(value.unwrap_or_default()) {
                 lists.entry((topic.name.clone(), list)).or_default().insert(entry.to_owned());
             }
         }
@@ -355,9 +316,8 @@ impl Throttles {
 /// Returns each replica that sends or receives a copy.
 fn throttled<'a>(moves: &'a [Move], shifts: &'a [TopicPartitionReplica]) -> Vec<(&'a TopicPartition, i32, Side)> {
     let mut all: Vec<_> = shifts.iter().map(|it| (&it.topic_partition, it.broker_id, DIRECTORY)).collect();
-    for one in moves.iter().filter(|it| !it.added().is_empty()) {
-        all.extend(one.from.iter().map(|id| (&one.partition, *id, LEADER)));
-        all.extend(one.added().into_iter().map(|id| (&one.partition, id, FOLLOWER)));
+    for one in moves {
+        all.extend(marks::senders_and_receivers(&one.from, &one.to).into_iter().map(|(id, side)| (&one.partition, id, side)));
     }
     all
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use indicatif::HumanBytes;
 use ottla_balance::{Cluster, Directory, Measure, Name, Partition, Plan, Reason, Scope, Stored};
+use serde_json::Value;
 
 use super::facts::{Broker, Disk, Facts};
 use super::report::{BALANCE, Check, Items, Status};
@@ -21,6 +22,7 @@ pub(super) fn judge(facts: &Facts) -> Option<Check> {
         return None;
     }
     let mut check = Check::new(BALANCE);
+    add_balancer(&mut check, &facts.balancer);
     if let Some(reason) = unsettled(facts) {
         return Some(Check { applies: false, summary: format!("not checked while {reason}"), ..check });
     }
@@ -36,6 +38,19 @@ pub(super) fn judge(facts: &Facts) -> Option<Check> {
     }
     check.summary = "no move would make it much more even".to_owned();
     Some(check)
+}
+
+/// Warns if the controller's balancer does not do what its operator expects of it.
+fn add_balancer(check: &mut Check, status: &Value) {
+    let kind = match status["state"].as_str() {
+        Some("misconfigured") => "balancerMisconfigured",
+        Some("stalled") => "balancerStalled",
+        Some("blocked") => "balancerBlocked",
+        Some("paused") => "balancerPaused",
+        _ => return,
+    };
+    let message = status["message"].as_str().unwrap_or_default().trim_end_matches('.').replacen("The ", "the ", 1);
+    check.warn(kind, message, status["advice"].as_str().unwrap_or("'ottla cluster balancer status' says more"));
 }
 
 /// Returns why the load of this moment says nothing. Other checks tell of these things.

@@ -98,5 +98,13 @@ fn partitions(facts: &Facts, node: i32) -> Check {
     let advice = "wait until the other brokers have repaired them from this one; 'ottla health' says how that goes";
     check.list(Status::Problem, "wouldLeaveDamagedReplicas", damaged, "would have only damaged replicas", advice);
     check.summary = format!("{} would keep enough replicas in sync", counted(total, "partition"));
+    // A move drops a replica only for one that is in sync, so it cannot make the stop unsafe.
+    let is_moving =
+        |topic: &str, index: &i32| facts.adding.as_ref().is_ok_and(|all| all.get(topic).is_some_and(|it| it.contains_key(index)));
+    let moves =
+        facts.partitions().filter(|(topic, it)| it.replica_nodes.contains(&node) && is_moving(&topic.name, &it.partition_index)).count();
+    if moves > 0 {
+        check.summary += &format!("; it takes part in {}, which may be delayed or begun again", counted(moves, "move"));
+    }
     check
 }

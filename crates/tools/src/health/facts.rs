@@ -6,6 +6,7 @@ use ottla_log::internal::damage::report::DamageReport;
 use ottla_remote::report::TierReport;
 use ottla_security::tls::CertificateInfo;
 use ottla_wire::internal::service_report::ServiceReport;
+use serde_json::Value;
 
 use crate::common::topic_partition::TopicPartition;
 use crate::protocol::messages::describe_log_dirs_response::DescribeLogDirsTopic;
@@ -36,6 +37,8 @@ pub(super) struct Facts {
     pub(super) unlisted_topics: Option<Gap>,
     /// The replicas that moves are adding, by topic and partition.
     pub(super) adding: Known<Adding>,
+    /// The status of the controller's balancer, or null.
+    pub(super) balancer: Value,
     /// The partition of each hanging transaction.
     pub(super) hanging: Vec<TopicPartition>,
     /// Why `hanging` may lack some.

@@ -14,6 +14,7 @@ use ottla_security::tls::{CertificateInfo, ClientTls};
 use ottla_security::transport::TlsStream;
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::service_report::{self, ServiceReport};
+use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
@@ -26,6 +27,7 @@ use crate::common::clock::{Clock, SystemClock};
 use crate::common::topic_name::CLUSTER_METADATA;
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::Failure;
+use crate::moves::balancer_status;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
@@ -38,7 +40,8 @@ const CLIENT_ID: &str = "ottla-health";
 const DESCRIBE_CLUSTER: &str = "Describe on the cluster";
 
 /// Returns the facts, or why no broker answers. The outer error is one that waiting cannot mend,
-/// such as a wrong password. Without `is_whole`, the facts lack transactions, uploads and moves.
+/// such as a wrong password. Without `is_whole`, the facts lack transactions, uploads and the
+/// balancer.
 pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool) -> anyhow::Result<Result<Facts, Unreachable>> {
     let cluster = match Cluster::connect(config, CLIENT_ID).await {
         Ok(cluster) => cluster,
@@ -116,19 +119,19 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
         topics: topics.collect(),
         unlisted_topics,
         adding: Ok(Adding::new()),
+        balancer: Value::Null,
         hanging: Vec::new(),
         unlisted_hanging: None,
         tiers,
         uploads: Vec::new(),
         unlisted_uploads: None,
     };
-    if !is_whole {
-        return Ok(Ok(facts));
-    }
-    let (found, gap) = hanging::find(&connections, &facts).await;
-    (facts.hanging, facts.unlisted_hanging) = (found, gap);
-    if !facts.tiers.is_empty() || facts.topics.iter().any(|topic| topic.name == METADATA_TOPIC) {
-        (facts.uploads, facts.unlisted_uploads) = uploads::find(&source, &connections, &facts, &sizes).await;
+    if is_whole {
+        let (found, gap) = hanging::find(&connections, &facts).await;
+        (facts.hanging, facts.unlisted_hanging) = (found, gap);
+        if !facts.tiers.is_empty() || facts.topics.iter().any(|topic| topic.name == METADATA_TOPIC) {
+            (facts.uploads, facts.unlisted_uploads) = uploads::find(&source, &connections, &facts, &sizes).await;
+        }
     }
     // This comes last, because a request that the controller leaves unanswered ends the connection.
     if facts.partitions().any(|(_, partition)| partition.isr_nodes.len() < partition.replica_nodes.len()) {
@@ -138,6 +141,9 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
             // With ZooKeeper, only the broker that is the controller answers.
             Quorum::Unknown(_) => adding_replicas(connections.get(&metadata.controller_id).unwrap_or(&source)).await,
         };
+    }
+    if is_whole && matches!(facts.quorum, Quorum::Led(_)) {
+        facts.balancer = ask(&source, &balancer_status::request()).await.ok().and_then(|it| balancer_status::in_response(&it)).into();
     }
     Ok(Ok(facts))
 }

@@ -72,6 +72,7 @@ fn healthy() -> Facts {
         topics: vec![topic("t", &[(ALL, ALL)])],
         unlisted_topics: None,
         adding: Ok(Adding::new()),
+        balancer: Default::default(),
         hanging: Vec::new(),
         unlisted_hanging: None,
         tiers: Default::default(),

@@ -5,6 +5,7 @@
 //! [`summary`] says what the plan costs, [`stalls`] warns if it holds up producers, and [`guard`]
 //! refuses what would lose replicas. [`start`] begins the moves, and [`progress`] shows them.
 
+pub(crate) mod balancer_status;
 pub(crate) mod disks;
 pub(crate) mod guard;
 pub(crate) mod progress;

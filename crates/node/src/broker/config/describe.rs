@@ -12,7 +12,7 @@ use crate::common::topic_name;
 use crate::controller::config_source::{
     CLIENT_METRICS, DEFAULT, DYNAMIC_BROKER, DYNAMIC_BROKER_LOGGER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, GROUP, STATIC_BROKER,
 };
-use crate::controller::{topic_policy, validation_backup};
+use crate::controller::validation_backup;
 use crate::metadata::config::{self, ConfigType, ConfigValue, DefaultValue, Definition, UpdateMode, synonyms};
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::protocol::error_code::ErrorCode;
@@ -203,13 +203,13 @@ impl Describer<'_> {
     fn broker_entry(&self, name: &str, value: Option<String>) -> DescribeConfigsResourceResult {
         let definition = broker_definition(name);
         // The value of an unknown config may be a secret.
-        let is_sensitive = definition.is_none_or(Definition::is_sensitive) && !topic_policy::NAMES.contains(&name);
+        let is_sensitive = definition.is_none_or(Definition::is_sensitive) && !super::is_open_extension(name);
         let synonyms = self.broker_synonyms(name, is_sensitive);
         let exact = config::broker().get(name).or_else(|| config::dynamic_broker().get(name));
         DescribeConfigsResourceResult {
             name: name.to_owned(),
             value: value.filter(|_| !is_sensitive),
-            read_only: exact.is_none_or(|definition| definition.update_mode == UpdateMode::ReadOnly),
+            read_only: exact.map_or(!super::balancer::NAMES.contains(&name), |definition| definition.update_mode == UpdateMode::ReadOnly),
             config_source: source_of(&synonyms),
             is_sensitive,
             config_type: definition.map_or(0, |definition| definition.config_type.code()),

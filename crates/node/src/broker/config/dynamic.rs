@@ -315,6 +315,7 @@ impl DynamicConfig {
         let named = |wanted: fn(&str) -> bool| configs.keys().map(String::as_str).filter(|name| wanted(name)).collect_set();
         none(named(is_static), "Cannot update these configs dynamically")?;
         none(named(is_security), "These security configs can be dynamically updated only per-listener using the listener prefix")?;
+        super::balancer::check_dynamic(configs, per_broker)?;
         let snapshot = self.snapshot();
         references::check_request(configs, if per_broker { &snapshot.broker } else { &snapshot.defaults }, &self.static_config)?;
         validate_values(&resolved(configs, &self.static_config)?)?;
@@ -508,7 +509,8 @@ fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
 fn applicable(name: &str, text: &str, configs: &Properties, per_broker: bool, node: &BrokerConfig) -> Result<String, ConfigError> {
     let value = references::resolve(name, text, configs, node)?;
     validate_values(&BTreeMap::from([(name.to_owned(), value.clone())]))?;
-    if is_static(name) || is_security(name) || (!per_broker && is_per_broker(name)) {
+    let is_misplaced = if per_broker { super::balancer::NAMES.contains(&name) } else { is_per_broker(name) };
+    if is_static(name) || is_security(name) || is_misplaced {
         return Err(ConfigError::Config("it cannot be set there".to_owned()));
     }
     Ok(value)

@@ -7,6 +7,7 @@
 
 pub(crate) mod alter;
 mod backup;
+pub(crate) mod balancer;
 mod describe;
 mod dynamic;
 pub(crate) mod endpoint;
@@ -244,6 +245,7 @@ impl BrokerConfig {
             config.warnings.push(unresolved.join("; "));
         }
         config.warnings.extend(config.topic_policy.warning_for_roles(config.is_broker(), config.is_controller()));
+        config.warnings.extend(balancer::check_file(&config.originals, config.is_controller())?);
         // A dynamic config may belong to a listener that a later change adds, and one that is stored
         // must not keep all others from being applied. So only the properties are checked for these.
         config.warnings.extend(prefixes::check(&config)?);
@@ -621,7 +623,12 @@ pub(crate) fn is_secret(name: &str) -> bool {
 
 /// As [`is_secret`], and true for the config of a plug-in, which may be anything.
 pub(crate) fn may_be_secret(name: &str) -> bool {
-    is_secret(name) || (definition(name).is_none() && !topic_policy::NAMES.contains(&name))
+    is_secret(name) || (definition(name).is_none() && !is_open_extension(name))
+}
+
+/// Returns whether this is a config that Kafka does not have, and whose value may be shown.
+fn is_open_extension(name: &str) -> bool {
+    topic_policy::NAMES.contains(&name) || balancer::NAMES.contains(&name)
 }
 
 /// Returns whether this program knows a config, or whether it belongs to a plug-in that is refused
@@ -633,7 +640,7 @@ fn is_known(name: &str) -> bool {
         || schema_validation::is_known(name)
         || backup::NAMES.contains(&name)
         || scrub::NAMES.contains(&name)
-        || topic_policy::NAMES.contains(&name)
+        || is_open_extension(name)
         || variables::is_known(name)
         || access_settings::OF_AUTHORIZER.contains(&name)
         || definition(name).is_some()
@@ -642,7 +649,7 @@ fn is_known(name: &str) -> bool {
 }
 
 fn similar_config(name: &str) -> Option<&'static str> {
-    config::suggestion(name, config::broker()).or_else(|| suggest::closest(name, topic_policy::NAMES))
+    config::suggestion(name, config::broker()).or_else(|| suggest::closest(name, topic_policy::NAMES.into_iter().chain(balancer::NAMES)))
 }
 
 /// Returns the warning about a setting that a node does not know.

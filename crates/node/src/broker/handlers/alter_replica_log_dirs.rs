@@ -41,7 +41,6 @@ pub(crate) async fn handle(
         return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
     }
     let broker = Arc::clone(broker);
-    // Before a move begins, it blocks until the log cleaner has released the log.
     let results = tokio::task::spawn_blocking(move || {
         let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
         for dir in request.dirs {
@@ -61,7 +60,8 @@ pub(crate) async fn handle(
     AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
 }
 
-fn begin(broker: &Broker, topic_partition: TopicPartition, path: &Path) -> ErrorCode {
+/// Begins a move. It blocks until the log cleaner has released the log.
+pub(crate) fn begin(broker: &Broker, topic_partition: TopicPartition, path: &Path) -> ErrorCode {
     let known = broker.replicas.partition(&topic_partition.topic, topic_partition.partition);
     let begun = broker.replicas.log_dirs().begin_move(&topic_partition, path);
     match (begun, known) {

@@ -99,7 +99,7 @@ fn describe(dir: &LogDir, answers: bool, logs: &[&Arc<Log>], futures: &[&FutureR
     }
 }
 
-fn absolute(path: &Path) -> String {
+pub(crate) fn absolute(path: &Path) -> String {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }
 

@@ -82,6 +82,7 @@ async fn of_node(out: &mut Exposition, node: &Node, serves: bool, now: &Readings
         cluster::cluster(out, node, &image);
         cluster::applied(out, node, &image, quorum.as_ref());
         access::authorizer(out, node, &image);
+        node.balancer_status.metrics(out, node.dynamic_config.static_config(), &image, node.clock.monotonic_ms());
     }
     node::connections(out, node);
     node::damage(out);

@@ -12,11 +12,11 @@ use tracing::error;
 
 use super::hung_disks::GivenUp;
 use super::{directories, repairs, replica_moves, replication, scrubs};
-use crate::broker::backup;
 use crate::broker::config::{BrokerConfig, ScrubConfig};
 use crate::broker::context::Broker;
 use crate::broker::share::dead_letters;
 use crate::broker::tasks::{boxed, is_stopping, spawn_blocking};
+use crate::broker::{backup, balancing};
 use crate::storage::cleaner::CleanerConfig;
 
 /// How often deleted files are removed and failed directories are detected.
@@ -32,6 +32,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     tasks.spawn(boxed(directories::follow_cordoned(Arc::clone(broker))));
     tasks.spawn(boxed(flush_rolled_segments(Arc::clone(broker), given_up.clone())));
     tasks.spawn(boxed(until_stopping(broker, backup::rounds::run(Arc::clone(broker)))));
+    tasks.spawn(boxed(until_stopping(broker, balancing::reporter::run(Arc::clone(broker)))));
     tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
     tasks.spawn(boxed(repairs::run(Arc::clone(broker))));
     tasks.spawn(boxed(until_stopping(broker, dead_letters::writer::run(Arc::clone(broker)))));

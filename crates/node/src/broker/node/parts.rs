@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::broker::access::AccessControl;
 use crate::broker::authentication::Authentication;
+use crate::broker::balancing;
 use crate::broker::config::{BrokerConfig, DynamicConfig, NodeConfigSchema};
 use crate::broker::context::Node;
 use crate::broker::controller_link::heartbeat_connections::HeartbeatConnections;
@@ -124,6 +125,8 @@ impl NodeParts {
             shutdown: watch::Sender::new(false),
             quorum_ended: watch::Sender::new(false),
             metrics: Metrics::new(elections),
+            balancer_desk: Default::default(),
+            balancer_status: Default::default(),
             complaints: Complaints::default(),
             request_memory: RequestMemory::of(dynamic_config.static_config()),
             dynamic_config,
@@ -140,6 +143,7 @@ impl NodeParts {
         if node.config().is_controller() {
             tokio::spawn(boxed(controller_registration::run(Arc::clone(&node), registration)));
             tokio::spawn(boxed(death_watch::run(Arc::clone(&node))));
+            tokio::spawn(boxed(balancing::rounds::run(Arc::clone(&node))));
         }
         Ok(node)
     }

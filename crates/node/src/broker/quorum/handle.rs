@@ -19,14 +19,16 @@ use crate::broker::controller_link::news;
 use crate::broker::request_context::RequestContext;
 #[cfg(test)]
 use crate::client::nodes::NodeConnections;
+use crate::client::nodes::Purpose;
 use crate::common::clock::Clock;
 use crate::common::uuid::Uuid;
 use crate::controller::PartitionChangeQuota;
+use crate::controller::balancer::{BalancerOutcome, BalancerStep};
 use crate::controller::operation::{AlterClientQuotasOperation, EndedBroker, Operation, OperationResponse};
 use crate::controller::refusal::Refuse;
 use crate::controller::tokens::TokenSweep;
-use crate::protocol::api_key::Api;
-use crate::protocol::codec::{Message as _, VersionRange};
+use crate::protocol::api_key::{Api, ApiKey};
+use crate::protocol::codec::{Message as _, Request, VersionRange};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::*;
 
@@ -320,6 +322,18 @@ impl ControllerHandle {
     pub(crate) async fn end_session(&self, ended: EndedBroker) -> ErrorCode {
         let response = self.submit(ended.into(), None).await;
         response.and_then(|response| response.try_into().map_err(|_| ErrorCode::UnknownServerError)).unwrap_or_else(|code| code)
+    }
+
+    /// Has the controller in this process take a step of the balancer. Another controller has its own
+    /// balancer, so this is never passed on.
+    pub(crate) async fn balance(&self, step: BalancerStep) -> Result<BalancerOutcome, ErrorCode> {
+        self.submit(step.into(), None).await?.try_into().map_err(|_| ErrorCode::UnknownServerError)
+    }
+
+    /// Sends a request that the controller at `address` may hold for long, over a connection of its own.
+    pub(crate) async fn poll<Q: Request>(&self, (host, port): &(String, u16), request: &Q) -> Option<Q::Response> {
+        let purpose = Purpose::Coordination(ApiKey::DescribeLogDirs);
+        self.link.connections.call(purpose, (host, *port), request, self.link.response_limit).await.ok()
     }
 
     /// Removes a batch of expired delegation tokens if the controller in this process is the active

@@ -7,6 +7,7 @@ use std::fmt::Arguments;
 
 use crate::common::scram::Mechanism;
 use crate::common::uuid::Uuid;
+use crate::controller::config_names::BALANCER_CONFIGS;
 use crate::controller::validation_backup;
 use crate::metadata::config;
 use crate::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
@@ -257,7 +258,8 @@ impl Deeds {
             ),
         };
         let Some(value) = &change.value else { return self.add(Deed::RemovedConfig, format_args!("{name} of {kind}{resource}")) };
-        let value = if definition.is_some_and(|definition| !definition.is_sensitive()) { value.as_str() } else { "[hidden]" };
+        let is_open = definition.is_some_and(|definition| !definition.is_sensitive()) || BALANCER_CONFIGS.contains(&name);
+        let value = if is_open { value.as_str() } else { "[hidden]" };
         // The value comes last, because a long one is cut.
         self.add(Deed::SetConfig, format_args!("{name} of {kind}{resource} to {value}"));
     }

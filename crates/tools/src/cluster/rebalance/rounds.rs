@@ -8,6 +8,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use indicatif::HumanBytes;
+use ottla_balance::json::of_move;
 use ottla_balance::{Balancer, Cause, Event, Move, Round, Timers};
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
@@ -32,9 +33,7 @@ use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
 use crate::time::utc_text;
 
-/// The time between two rounds while partitions move, and the longest while none do.
-const BUSY_PAUSE: Duration = Duration::from_secs(1);
-const IDLE_PAUSE: Duration = Duration::from_secs(30);
+const BUSY_PAUSE: Duration = Timers::BUSY_PAUSE;
 
 /// How often a single run repeats a round once copies are under way. A broker that dies fails a round,
 /// and the next must cancel the moves to it.
@@ -122,7 +121,7 @@ impl Rounds {
     /// Runs rounds until one fails in a way that waiting cannot mend.
     pub(super) async fn for_ever(&mut self, session: &mut Session, admin: &Admin, timers: Timers) -> anyhow::Error {
         self.is_logging = true;
-        let (idle_pause, mut told) = ((timers.heal_after.min(timers.even_after) / 4).clamp(BUSY_PAUSE, IDLE_PAUSE), None);
+        let (idle_pause, mut told) = (timers.idle_pause(), None);
         loop {
             match self.round(session, admin).await {
                 Ok(pause) => {
@@ -233,7 +232,7 @@ impl Rounds {
         }
         for one in moves {
             match refusals.get(&topic_partition(&one.name)) {
-                None => self.log(session, "begun", show::json_of(one), &format!("{} begins: {}", one.name, show::words(one)))?,
+                None => self.log(session, "begun", of_move(one), &format!("{} begins: {}", one.name, show::words(one)))?,
                 Some(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => return Err(error.clone().into()),
                 Some(error) => {
                     self.balancer.refused(self.survey.now(), &one.name);
@@ -265,7 +264,7 @@ impl Rounds {
                 }
                 Event::Done(one) => {
                     self.done += 1;
-                    self.log(session, "done", show::json_of(one), &format!("{} is done", one.name))?;
+                    self.log(session, "done", of_move(one), &format!("{} is done", one.name))?;
                 }
                 Event::Hindered(it) => self.log(session, "unmended", show::json_of_hindrance(it), &show::with_advice(it, it.cause))?,
                 Event::Stalled { name, needs } => {

@@ -5,7 +5,8 @@ use std::fmt::Display;
 use std::io::Write;
 
 use indicatif::HumanBytes;
-use ottla_balance::{Cause, Cluster, Destination, Hindrance, Measure, Move, Plan, Share};
+use ottla_balance::json::{of_hindrance, of_move};
+use ottla_balance::{Cause, Cluster, Hindrance, Measure, Move, Plan, Share};
 use serde_json::{Value, json};
 
 use crate::moves::ids;
@@ -34,17 +35,8 @@ pub(super) fn with_advice(message: &dyn Display, cause: Cause) -> String {
     cause.advice().map_or_else(|| message.to_string(), |advice| format!("{message}; {advice}"))
 }
 
-/// Returns the new replicas, as in `1,4` or `1,4:/data/b`.
-fn destinations(one: &Move) -> String {
-    let with_directory = |id: &i32| match one.copies.iter().find(|it| it.broker == *id).and_then(|it| it.directory.as_ref()) {
-        Some(path) => format!("{id}:{path}"),
-        None => id.to_string(),
-    };
-    one.to.iter().map(with_directory).collect::<Vec<_>>().join(",")
-}
-
 pub(super) fn words(one: &Move) -> String {
-    format!("from {} to {}, {} to copy ({})", ids(&one.from), destinations(one), HumanBytes(one.bytes()), one.reason)
+    format!("from {} to {}, {} to copy ({})", ids(&one.from), one.destinations(), HumanBytes(one.bytes()), one.reason)
 }
 
 fn moves_table(moves: &[Move]) -> Table {
@@ -58,7 +50,7 @@ fn moves_table(moves: &[Move]) -> Table {
     ]);
     for it in moves {
         let (topic, bytes) = (TableCell::from(&it.name.topic), HumanBytes(it.bytes()));
-        table.row([topic, it.name.partition.into(), ids(&it.from).into(), destinations(it).into(), bytes.into(), it.reason.into()]);
+        table.row([topic, it.name.partition.into(), ids(&it.from).into(), it.destinations().into(), bytes.into(), it.reason.into()]);
     }
     table
 }
@@ -111,29 +103,8 @@ pub(super) fn announce(session: &mut Session, plan: &Plan, cost: &Cost) -> anyho
     Ok(())
 }
 
-pub(super) fn json_of(one: &Move) -> Value {
-    let directory = |it: &Destination| Some(json!({"nodeId": it.broker, "logDir": it.directory.as_ref()?}));
-    json!({
-        "topic": &*one.name.topic,
-        "partition": one.name.partition,
-        "replicas": one.from,
-        "newReplicas": one.to,
-        "logDirs": one.copies.iter().filter_map(directory).collect::<Vec<Value>>(),
-        "bytes": one.bytes(),
-        "reason": one.reason.kind(),
-        "message": one.reason.to_string(),
-    })
-}
-
 pub(super) fn json_of_hindrance(it: &Hindrance) -> Value {
-    json!({
-        "kind": it.trouble.kind(),
-        "cause": it.cause.kind(),
-        "serious": it.trouble.is_serious(),
-        "count": it.partitions.as_ref().map_or(0, |(count, _)| *count),
-        "message": it.to_string(),
-        "advice": it.cause.advice(),
-    })
+    of_hindrance(it, it.cause.advice().as_deref())
 }
 
 /// `plan` has the fields that it has for `add-broker`, and more.
@@ -157,7 +128,7 @@ pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
             "bytes": cost.bytes,
             "estimatedSeconds": cost.estimated_seconds(),
             "brokers": plan.shares.iter().map(broker).collect::<Vec<Value>>(),
-            "moves": plan.moves.iter().map(json_of).collect::<Vec<Value>>(),
+            "moves": plan.moves.iter().map(of_move).collect::<Vec<Value>>(),
         },
         "unmended": plan.hindrances.iter().map(json_of_hindrance).collect::<Vec<Value>>(),
     })

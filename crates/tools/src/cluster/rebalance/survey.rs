@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_balance::marks::{self, LISTS};
 use ottla_balance::{Broker, Cause, Cluster, Directory, Meter, Name, Partition, Stored};
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::brokers::Registered;
 use crate::client::ClientError;
 use crate::client::admin::{Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec};
-use crate::cluster::throttles::{LISTS, Throttles};
+use crate::cluster::throttles::Throttles;
 use crate::common::topic_partition::TopicPartition;
 use crate::moves::disks::counted_size;
 use crate::moves::guard;
@@ -183,8 +184,7 @@ impl Survey {
             };
             let value =
                 |name: &str| configs.iter().find(|it| it.name == name).and_then(|it| it.value.as_deref()).unwrap_or_default().trim();
-            // No entry can stand beside a `*`, so a move could not be marked.
-            let unthrottled = LISTS.into_iter().any(|list| value(list) == "*").then_some(Cause::ThrottlesAll);
+            let unthrottled = LISTS.into_iter().any(|list| marks::is_all(value(list))).then_some(Cause::ThrottlesAll);
             self.rules.insert(
                 topic.name,
                 Rules { min_isr: value(MIN_ISR).parse().unwrap_or(0), is_tiered: value(TIERED) == "true", unthrottled },

@@ -1,0 +1,35 @@
+//! Moves and hindrances as programs see them, in the output of the tools and in the controller's status.
+
+use serde_json::{Value, json};
+
+use crate::planner::{Destination, Move};
+use crate::reasons::Hindrance;
+
+/// The tagged field of ListPartitionReassignments that asks for the status of the controller's
+/// balancer, and that has it in the response. Apache Kafka ignores it.
+pub const STATUS_TAG: u32 = 10_021;
+
+pub fn of_move(one: &Move) -> Value {
+    let directory = |it: &Destination| Some(json!({"nodeId": it.broker, "logDir": it.directory.as_ref()?}));
+    json!({
+        "topic": &*one.name.topic,
+        "partition": one.name.partition,
+        "replicas": one.from,
+        "newReplicas": one.to,
+        "logDirs": one.copies.iter().filter_map(directory).collect::<Vec<Value>>(),
+        "bytes": one.bytes(),
+        "reason": one.reason.kind(),
+        "message": one.reason.to_string(),
+    })
+}
+
+pub fn of_hindrance(it: &Hindrance, advice: Option<&str>) -> Value {
+    json!({
+        "kind": it.trouble.kind(),
+        "cause": it.cause.kind(),
+        "serious": it.trouble.is_serious(),
+        "count": it.partitions.as_ref().map_or(0, |(count, _)| *count),
+        "message": it.to_string(),
+        "advice": advice,
+    })
+}

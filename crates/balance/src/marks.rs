@@ -1,0 +1,65 @@
+//! The marks that say who has set a throttle.
+//!
+//! A command may be killed and a controller may fail, so the cluster itself must say whose a throttle
+//! is. Brokers read throttled replicas and rates as numbers, and leading zeros mean nothing to them.
+//!
+//! | Who | Partition 7 on broker 3 | Its own rate |
+//! |---|---|---|
+//! | `add-broker`, `drain`, `decommission` | `07:3` | `07:03` |
+//! | `rebalance` | `007:3` | `007:03`, and `007:003` for moves between directories |
+//! | The controller | `0007:3` | The rate itself begins with `000` |
+
+/// The names of the configs for one side of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Side {
+    pub replicas: &'static str,
+    pub rate: &'static str,
+    /// What stands before a broker whose rate a command has set.
+    pub mark: &'static str,
+}
+
+pub const LEADER: Side = Side { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate", mark: "0" };
+pub const FOLLOWER: Side =
+    Side { replicas: "follower.replication.throttled.replicas", rate: "follower.replication.throttled.rate", mark: "0" };
+/// This rate holds for all moves between directories, so the list only keeps the marks.
+pub const DIRECTORY: Side = Side { replicas: FOLLOWER.replicas, rate: "replica.alter.log.dirs.io.max.bytes.per.second", mark: "00" };
+pub const SIDES: [Side; 3] = [LEADER, FOLLOWER, DIRECTORY];
+
+/// The configs of a topic that list its throttled replicas.
+pub const LISTS: [&str; 2] = [LEADER.replicas, FOLLOWER.replicas];
+
+/// What stands before the partition in the entries of each owner.
+pub const OF_RESIZING: &str = "0";
+pub const OF_REBALANCING: &str = "00";
+pub const OF_CONTROLLER: &str = "000";
+
+/// Returns the leading zeros of a number.
+pub fn mark(number: &str) -> &str {
+    &number[..number.len().saturating_sub(number.trim_start_matches('0').len().max(1))]
+}
+
+pub fn is_own(owner: &str, entry: &str) -> bool {
+    entry.split_once(':').is_some_and(|(partition, _)| mark(partition) == owner)
+}
+
+/// Returns the partition and the broker of an entry.
+pub fn numbers(entry: &str) -> Option<(i32, i32)> {
+    let (partition, broker) = entry.split_once(':')?;
+    partition.parse().ok().zip(broker.parse().ok())
+}
+
+pub fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
+}
+
+/// Returns whether a list throttles all replicas. No entry can stand beside its `*`, so a move could
+/// not be marked.
+pub fn is_all(list: &str) -> bool {
+    entries(list).any(|entry| entry == "*")
+}
+
+/// Returns each broker that sends or receives a copy when a partition's replicas change.
+pub fn senders_and_receivers(from: &[i32], to: &[i32]) -> Vec<(i32, Side)> {
+    let receivers: Vec<(i32, Side)> = to.iter().filter(|id| !from.contains(id)).map(|id| (*id, FOLLOWER)).collect();
+    if receivers.is_empty() { receivers } else { from.iter().map(|id| (*id, LEADER)).chain(receivers).collect() }
+}

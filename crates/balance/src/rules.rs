@@ -1,0 +1,75 @@
+//! What an operator allows a balancer that runs all the time.
+
+use std::time::Duration;
+
+use crate::volume::DiskLimit;
+
+/// How long something must last before a balancer acts on it unasked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timers {
+    pub heal_after: Duration,
+    pub even_after: Duration,
+}
+
+impl Default for Timers {
+    fn default() -> Timers {
+        Timers { heal_after: Duration::from_secs(15 * 60), even_after: Duration::from_secs(10 * 60) }
+    }
+}
+
+impl Timers {
+    /// The time between two rounds while partitions move.
+    pub const BUSY_PAUSE: Duration = Duration::from_secs(1);
+
+    /// Returns the time between two rounds while nothing moves.
+    pub fn idle_pause(&self) -> Duration {
+        (self.heal_after.min(self.even_after) / 4).clamp(Timers::BUSY_PAUSE, Duration::from_secs(30))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// It only sees its earlier moves to their end.
+    Off,
+    /// It plans as in `Balance`, but begins nothing.
+    Advise,
+    /// It replaces lost replicas, relieves full volumes and restores the spread over the racks.
+    Heal,
+    /// It also evens out the leaders and the load.
+    Balance,
+}
+
+impl Mode {
+    pub const ALL: [Mode; 4] = [Mode::Off, Mode::Advise, Mode::Heal, Mode::Balance];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Mode::Off => "off",
+            Mode::Advise => "advise",
+            Mode::Heal => "heal",
+            Mode::Balance => "balance",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rules {
+    pub mode: Mode,
+    pub is_paused: bool,
+    pub disk_limit: DiskLimit,
+    /// The copies in which a broker takes part at a time.
+    pub max_moves: usize,
+}
+
+impl Default for Rules {
+    fn default() -> Rules {
+        Rules { mode: Mode::Balance, is_paused: false, disk_limit: DiskLimit::default(), max_moves: 5 }
+    }
+}
+
+impl Rules {
+    /// Returns whether moves may begin.
+    pub fn acts(&self) -> bool {
+        matches!(self.mode, Mode::Heal | Mode::Balance) && !self.is_paused
+    }
+}

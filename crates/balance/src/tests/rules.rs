@@ -1,0 +1,111 @@
+//! What an operator allows and forbids.
+
+use super::MIB;
+use super::guards::{after, lopsided, ring};
+use super::world::{MINUTE, SECOND, World};
+use crate::{Balancer, Cause, DiskLimit, Mode, Reason, Rules, Timers};
+
+fn with(rules: Rules) -> Balancer {
+    let mut balancer = Balancer::default();
+    balancer.configure(Timers::default(), rules);
+    balancer
+}
+
+fn in_mode(mode: Mode) -> Rules {
+    Rules { mode, ..Rules::default() }
+}
+
+#[test]
+fn each_mode_plans_and_begins_only_its_part() {
+    let mut broken = ring();
+    broken.stop(4);
+    let paused = Rules { is_paused: true, ..Rules::default() };
+    for (rules, expected) in [
+        (in_mode(Mode::Off), ["", ""]),
+        (in_mode(Mode::Advise), ["plans", "plans"]),
+        (paused, ["plans", "plans"]),
+        (in_mode(Mode::Heal), ["begins", ""]),
+        (in_mode(Mode::Balance), ["begins", "begins"]),
+    ] {
+        let outcome = |mut world: World| {
+            let mut balancer = with(rules);
+            let has_begun = !after(&mut world, &mut balancer, 20 * MINUTE).begin.is_empty();
+            [(has_begun, "begins"), (!balancer.is_idle(), "plans")].iter().find(|it| it.0).map_or("", |it| it.1)
+        };
+        assert_eq!([broken.clone(), lopsided()].map(outcome), expected, "{rules:?}");
+    }
+}
+
+#[test]
+fn a_timer_keeps_its_beginning_when_the_settings_change() {
+    let (mut world, mut balancer) = (ring(), with(in_mode(Mode::Advise)));
+    world.stop(4);
+    after(&mut world, &mut balancer, 10 * MINUTE);
+    balancer.configure(Timers { heal_after: 11 * MINUTE, ..Timers::default() }, in_mode(Mode::Heal));
+    assert_eq!(after(&mut world, &mut balancer, MINUTE).begin.len(), 2);
+}
+
+#[test]
+fn a_balancer_that_is_switched_off_still_cancels_a_move_to_a_dead_broker() {
+    let (mut world, mut balancer) = (lopsided(), with(Rules::default()));
+    let begun = after(&mut world, &mut balancer, 20 * MINUTE).begin.iter().filter(|it| !it.copies.is_empty()).count();
+    balancer.configure(Timers::default(), in_mode(Mode::Off));
+    world.stop(3);
+    assert_eq!((begun, world.round(&mut balancer, SECOND).cancel.len()), (5, 5));
+}
+
+#[test]
+fn advice_ends_when_a_person_has_followed_it() {
+    let (mut world, mut balancer) = (lopsided(), with(in_mode(Mode::Advise)));
+    after(&mut world, &mut balancer, 20 * MINUTE);
+    assert!(!balancer.is_idle());
+    world.rebalance();
+    world.round(&mut balancer, SECOND);
+    assert_eq!(balancer.waiting(), []);
+}
+
+#[test]
+fn an_excluded_topic_is_healed_but_not_evened_out() {
+    let (mut world, mut balancer) = (World::of("----").with("t", 12, &[1, 2], 100), with(Rules::default()));
+    world.logs.iter_mut().for_each(|it| it.state.is_excluded = true);
+    assert_eq!(after(&mut world, &mut balancer, 20 * MINUTE).begin, []);
+    assert!(balancer.hindrances().iter().any(|it| it.cause == Cause::Excluded), "{:?}", balancer.hindrances());
+    world.stop(2);
+    after(&mut world, &mut balancer, 20 * MINUTE);
+    world.finish(&mut balancer);
+    assert_eq!((world.mib()[1], world.leaders()[0]), (0, 12));
+}
+
+#[test]
+fn the_limits_for_disks_and_moves_are_the_operators() {
+    let begun = |rules: Rules| {
+        let mut world = lopsided();
+        world.machine(1).disks[0].total = 5000 * MIB;
+        world.round(&mut with(rules), SECOND).begin.iter().filter(|it| it.reason == Reason::VolumeFull(1)).count()
+    };
+    let lower = Rules { disk_limit: DiskLimit(57), ..in_mode(Mode::Heal) };
+    assert_eq!([in_mode(Mode::Heal), lower, Rules { max_moves: 2, ..lower }].map(begun), [0, 4, 2]);
+}
+
+#[test]
+fn a_returning_broker_does_not_cost_a_copy_that_is_in_sync() {
+    let (mut world, mut balancer) = (World::of("-------").with("t", 1, &[1, 2, 3], 100), with(in_mode(Mode::Heal)));
+    [2, 3].into_iter().for_each(|id| world.stop(id));
+    let arrived = after(&mut world, &mut balancer, 20 * MINUTE).begin[0].copies[0].broker;
+    world.start(2);
+    world.logs[0].state.isr = vec![1, arrived];
+    assert_eq!(world.round(&mut balancer, SECOND).cancel, []);
+}
+
+#[test]
+fn a_new_broker_gets_its_share_of_partitions_that_have_just_moved() {
+    let (mut world, mut balancer) = (World::of("----").with("t", 40, &[1, 2], 100), with(Rules::default()));
+    let mut settle = |world: &mut World| {
+        after(world, &mut balancer, 20 * MINUTE);
+        world.finish(&mut balancer);
+    };
+    settle(&mut world);
+    world.machines.insert(5, world.machines[&4].clone());
+    settle(&mut world);
+    assert_eq!(world.mib(), [1600; 5]);
+}

@@ -1,0 +1,105 @@
+//! Polls the active controller for the balancer's orders, carries them out, and reports the broker's
+//! directories.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_balance::marks::DIRECTORY;
+use ottla_log::internal::Stall;
+use tokio::time::sleep;
+
+use super::poll::{Answer, Directory, Order, Poll, Replica, Report};
+use crate::broker::context::Broker;
+use crate::broker::controller_link::link::QuorumLeader;
+use crate::broker::handlers::{alter_replica_log_dirs, describe_log_dirs};
+use crate::broker::tasks::spawn_blocking;
+use crate::common::topic_partition::TopicPartition;
+use crate::protocol::error_code::ErrorCode;
+use crate::storage::fs;
+use crate::storage::log::Log;
+use crate::storage::log_dirs::LogDir;
+
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Runs until it is dropped, or the quorum has ended.
+pub(crate) async fn run(broker: Arc<Broker>) {
+    let mut leader = broker.controller.leader();
+    loop {
+        let known = leader.borrow_and_update().clone();
+        tokio::select! {
+            biased;
+            has_ended = async { leader.wait_for(|now| *now != known).await.is_err() } => if has_ended { return },
+            () = serve(&broker, &known) => {}
+        }
+    }
+}
+
+/// Serves one leader of the quorum, and never returns.
+async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader) {
+    let mut report = None;
+    loop {
+        let poll = Poll { broker_id: broker.node_id(), broker_epoch: broker.controller.broker_epoch(), report: report.take() };
+        let answer = match &leader.address {
+            _ if leader.id == broker.node_id() => broker.balancer_desk.answer(poll, &broker.image()).await.0,
+            Some(address) => match broker.controller.poll(address, &poll.to_request()).await {
+                Some(response) => Answer::in_response(&response).0,
+                None => Err(ErrorCode::NetworkException),
+            },
+            None => Err(ErrorCode::UnsupportedVersion),
+        };
+        match answer {
+            Ok(None) => {}
+            Ok(Some(order)) => {
+                let broker = Arc::clone(broker);
+                report = spawn_blocking(move || carry_out(&broker, order)).await.ok();
+            }
+            Err(ErrorCode::UnsupportedVersion) => std::future::pending().await,
+            // The heartbeats tell the log of trouble with the controller.
+            Err(_) => sleep(RETRY).await,
+        }
+    }
+}
+
+fn carry_out(broker: &Broker, order: Order) -> Report {
+    let mut error_codes = Vec::new();
+    for (name, path) in &order.directories {
+        error_codes.push(alter_replica_log_dirs::begin(broker, TopicPartition::new(&*name.topic, name.partition), Path::new(path)).code());
+        broker.replica_moves.notify_one();
+    }
+    Report {
+        number: order.number,
+        error_codes,
+        min_isr: broker.config().min_insync_replicas,
+        has_directory_rate: broker.dynamic_config.static_config().originals().contains_key(DIRECTORY.rate),
+        directories: directories(broker),
+    }
+}
+
+fn directories(broker: &Broker) -> Vec<Directory> {
+    let log_dirs = broker.replicas.log_dirs();
+    let all = log_dirs.directories();
+    let hangs = |dir: &LogDir| dir.online && log_dirs.health(&dir.path).is_some_and(|health| health.stall() != Stall::None);
+    if all.iter().any(hangs) {
+        return Vec::new();
+    }
+    let (logs, futures) = (log_dirs.logs(), log_dirs.future_replicas());
+    let describe = |dir: &LogDir| {
+        let mut topics: BTreeMap<&str, Vec<Replica>> = BTreeMap::new();
+        let replicas =
+            logs.iter().map(|log| (log.topic_partition(), log, false)).chain(futures.iter().map(|it| (&it.topic_partition, &it.log, true)));
+        for (name, log, is_future) in replicas.filter(|(_, log, _)| dir.online && log.dir().parent() == Some(&dir.path)) {
+            topics.entry(&name.topic).or_default().push(replica(name.partition, log, is_future));
+        }
+        let (total_bytes, usable_bytes) = dir.online.then(|| fs::space(&dir.path).ok()).flatten().unwrap_or_default();
+        let (path, topics) =
+            (describe_log_dirs::absolute(&dir.path), topics.into_iter().map(|(topic, it)| (topic.to_owned(), it)).collect());
+        Directory { path, total_bytes, usable_bytes, is_offline: !dir.online, is_cordoned: dir.cordoned, topics }
+    };
+    all.iter().map(describe).collect()
+}
+
+fn replica(partition: i32, log: &Log, is_future: bool) -> Replica {
+    Replica { partition, is_future, size: log.size_bytes(), start: log.local_log_start_offset(), end: log.log_end_offset() }
+}

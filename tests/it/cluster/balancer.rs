@@ -1,0 +1,117 @@
+//! The balancer of the active controller. The crate `balance` tests the plans and the guards against a
+//! model, and the controller's tests what a step may overwrite.
+
+use serde_json::{Value, json};
+
+use super::Cluster;
+use super::moves::{done, fill, refused};
+use super::placement::{ask, create, eventually};
+use super::probes::with_metrics;
+use super::rebalance::throttles;
+use crate::broker::metrics::get;
+
+const SET: &str = "kafka-configs --alter --entity-type brokers --entity-default --add-config";
+const STATUS: &str = "ottla cluster balancer status --output json";
+
+/// Waits until the status says what `holds` waits for, and returns it.
+fn status(cluster: &Cluster, holds: impl Fn(&Value) -> bool) -> Value {
+    let found = std::cell::RefCell::new(Value::Null);
+    eventually(cluster, STATUS, |said| {
+        found.replace(serde_json::from_str(said).unwrap_or_default());
+        holds(&found.borrow())
+    });
+    found.take()
+}
+
+fn set(cluster: &Cluster, configs: &str) {
+    done(cluster, &format!("{SET} {configs}"));
+}
+
+fn await_no_throttles(cluster: &Cluster, topic: &str) {
+    eventually(cluster, &format!("kafka-configs --describe --topic {topic}"), |said| !said.is_empty() && throttles(said).is_empty());
+}
+
+#[test]
+fn it_only_advises_until_it_may_heal_and_a_pause_holds_it_back() {
+    let mut cluster = Cluster::start();
+    create(&cluster, "all", "1:2:3");
+    create(&cluster, "two", "3:1");
+    cluster.take(3).kill();
+    status(&cluster, |it| it["state"] == "waiting" && it["mode"] == "advise");
+    set(&cluster, "balancer.broker.failure.ms=1000");
+    let advised = status(&cluster, |it| it["state"] == "advising");
+    assert_eq!((&advised["planned"][0]["topic"], &advised["planned"][0]["reason"]), (&json!("two"), &json!("brokerDown")), "{advised}");
+
+    assert!(done(&cluster, "ottla cluster balancer pause").starts_with("The balancer is paused"));
+    set(&cluster, "balancer.mode=heal");
+    status(&cluster, |it| it["state"] == "paused" && it["mode"] == "heal" && it["plannedMoves"] != 0);
+    assert!(done(&cluster, "kafka-topics --describe --topic two").contains("Replicas: 3,1\t"));
+
+    done(&cluster, "ottla cluster balancer resume");
+    status(&cluster, |it| it["state"] == "blocked" && it["moving"] == json!([]));
+    eventually(&cluster, "kafka-topics --describe --topic two", |said| said.contains("Replicas: 2,1\t"));
+    await_no_throttles(&cluster, "two");
+    eventually(&cluster, "ottla cluster balancer", |said| {
+        said.contains("because no other broker can take a replica (all-0); add a broker")
+    });
+    eventually(&cluster, "ottla health --output json", |said| said.contains("balancerBlocked"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttles() {
+    let mut cluster = Cluster::planned();
+    let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
+    (1..=3).for_each(|id| cluster.format(id));
+    cluster.start_nodes(&[1, 2, 3]);
+    create(&cluster, "large", "1:2,1:2,1:2");
+    create(&cluster, "pinned", "1:2,1:2,1:2");
+    fill(&cluster, "large", 3).await;
+    done(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
+    done(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
+    set(&cluster, "balancer.mode=balance,balancer.skew.ms=1000,balancer.throttle.bytes.per.second=1024,balancer.exclude.topics=[x,pin.*]");
+
+    let copies = |it: &Value| it["moving"].as_array().is_some_and(|moves| moves.iter().any(|it| it["bytes"] != 0));
+    let moving = status(&cluster, |it| copies(it) && it["notes"] != json!([]));
+    assert!(moving["notes"][0].as_str().is_some_and(|it| it.starts_with("broker 1 has its own leader.")), "{moving}");
+    eventually(&cluster, "kafka-configs --describe --broker 3", |said| said.contains("follower.replication.throttled.rate=0001024"));
+    crate::broker::hung_disks::wait_until("a controller has the move in its metrics", || {
+        endpoints.iter().any(|it| get(it, "GET /metrics").1.contains("ottla_balancer_move_bytes{topic=\"large\""))
+    });
+    eventually(&cluster, "ottla health --can-stop 3 --output json", |said| said.contains("it takes part in "));
+
+    let id = moving["controllerId"].as_i64().expect("an id");
+    cluster.take(id as i32).kill();
+    cluster.start_nodes(&[id as u16]);
+    set(&cluster, "balancer.throttle.bytes.per.second=1000000000");
+    eventually(&cluster, "ottla cluster rebalance --dry-run --output json", |said| {
+        serde_json::from_str::<Value>(said).is_ok_and(|it| it["plan"]["brokers"][2]["before"]["bytes"].as_u64() > Some(5_000_000))
+    });
+    eventually(&cluster, "kafka-configs --describe --topic large", |said| {
+        throttles(said) == ["follower.replication.throttled.replicas=0:9"]
+    });
+    eventually(&cluster, "kafka-configs --describe --broker 1 --broker 2 --broker 3", |said| {
+        throttles(said) == ["leader.replication.throttled.rate=1073741824"]
+    });
+    eventually(&cluster, "kafka-topics --describe --topic pinned", |said| said.matches("Replicas: 1,2\t").count() == 3);
+}
+
+#[test]
+fn a_setting_that_could_not_be_followed_is_refused() {
+    let cluster = Cluster::start();
+    for (config, words) in [
+        ("balancer.mode=on", "expected off, advise, heal or balance"),
+        ("balancer.paused=yes", "expected true or false"),
+        ("balancer.broker.failure.ms=15", "of at least 1000"),
+        ("balancer.disk.max.percent=100", "from 10 to 90"),
+        ("balancer.max.moves=0", "from 1 to 100"),
+        ("balancer.exclude.topics=*", "balancer.exclude.topics=*"),
+    ] {
+        refused(&cluster, &format!("{SET} {config}"), words);
+    }
+    refused(&cluster, "kafka-configs --alter --broker 1 --add-config balancer.mode=heal", "set it with --entity-default");
+    refused(&cluster, "ottla cluster balancer stop", "balancer takes status, pause or resume");
+    set(&cluster, "balancer.mode=off");
+    eventually(&cluster, "kafka-configs --describe --entity-type brokers --entity-default", |said| said.contains("balancer.mode=off"));
+    eventually(&cluster, "ottla cluster balancer", |said| said == "The balancer is off.\n");
+    assert!(ask(&cluster, "ottla cluster --help").1.contains("\n  balancer status        Show what"));
+}
