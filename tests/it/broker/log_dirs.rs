@@ -122,3 +122,25 @@ fn a_node_starts_beside_a_disk_that_returns_only_errors() {
     connection.create_topic_with("t", 1, &[]);
     assert_eq!(connection.produce("t", 0, batch(&["a"]), -1).error_code, 0);
 }
+
+#[test]
+fn a_few_large_records_obey_the_limit_for_moves() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    let dirs: Vec<String> = ["a", "b"].iter().map(|name| root.path().join(name).display().to_string()).collect();
+    let broker = Broker::start_with(&["--override", &format!("log.dirs={}", dirs.join(","))]);
+    let mut connection = broker.connect();
+    connection.create_topic("t", 1);
+    (0..3).for_each(|_| drop(connection.produce("t", 0, batch(&[&"x".repeat(700_000)]), -1)));
+    let limit = "replica.alter.log.dirs.io.max.bytes.per.second=1024";
+    let server = broker.address.to_string();
+    crate::cluster::tool("kafka-configs", &["--bootstrap-server", &server, "--alter", "--broker", "1", "--add-config", limit]);
+    let to = dirs.iter().find(|dir| **dir != placed(&mut connection)[0].0).expect("the other one");
+    assert_eq!(move_to(&mut connection, to, &[0]), [ErrorCode::None]);
+    super::hung_disks::wait_until("the first batch is copied", || {
+        let response = connection.call(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4);
+        response.results.iter().filter(|dir| dir.log_dir == *to).flat_map(|dir| &dir.topics).any(|it| it.partitions[0].partition_size > 0)
+    });
+    // The controller answers in order, so it would have heard of the new directory by now.
+    ["u", "v", "w"].into_iter().for_each(|topic| _ = connection.create_topic(topic, 1));
+    assert!(placed(&mut connection).contains(&(to.clone(), 0, true)));
+}

@@ -81,7 +81,10 @@ async fn step(broker: &Arc<Broker>, future: &FutureReplica) -> Result<Duration, 
     let bytes_per_second = limit(broker);
     let step_bytes = usize::try_from(bytes_per_second).unwrap_or(STEP_BYTES).clamp(SMALLEST_STEP_BYTES, STEP_BYTES);
     let bytes = blocking(broker, topic_partition, move |broker, it| broker.replicas.log_dirs().copy_to_future(it, step_bytes)).await?;
-    let is_moved = (future.offset_lag <= SMALL_LAG || bytes == 0) && finish(broker, topic_partition).await?;
+    // The rest is copied at full speed, and a few records can be large.
+    let rest = broker.replicas.log_dirs().log(topic_partition).map_or(0, |log| log.size_bytes().saturating_sub(future.log.size_bytes()));
+    let is_near = future.offset_lag <= SMALL_LAG && rest <= bytes_per_second.max(step_bytes as u64);
+    let is_moved = (is_near || bytes == 0) && finish(broker, topic_partition).await?;
     Ok(if bytes == 0 && !is_moved { IDLE_PAUSE } else { Duration::from_millis((bytes as u64).saturating_mul(1000) / bytes_per_second) })
 }
 
