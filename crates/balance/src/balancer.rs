@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::band::Gate;
 use crate::clearing::{Clearing, Place};
-use crate::cluster::{Cluster, Name};
+use crate::cluster::{Cluster, Name, Partition};
 use crate::layout::{Layout, Scope};
 use crate::moving::{self, Obstacle, Seats, Stage};
 use crate::planner::{self, Move, Plan};
@@ -34,6 +34,8 @@ const BACKOFF: Duration = Duration::from_secs(60);
 const BLOCKED_FOR: Duration = Duration::from_secs(120);
 /// A plan that is being carried out is made again after this time, or when the brokers change.
 const PLAN_LIFE: Duration = Duration::from_secs(300);
+/// The same while none of its moves can begin.
+const BLOCKED_PLAN_LIFE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub enum Event {
@@ -116,7 +118,8 @@ pub struct Balancer {
     resting_until: BTreeMap<Name, Duration>,
     /// The running brokers that had no replica in the last round.
     empty: BTreeSet<i32>,
-    barred_until: BTreeMap<Name, Duration>,
+    /// The partitions whose move has failed, until when, and whether it replaced a lost replica.
+    barred_until: BTreeMap<Name, (Duration, bool)>,
     refusing: BTreeSet<(Name, i32)>,
     /// What the plans leave as it is.
     hindrances: Vec<Hindrance>,
@@ -203,8 +206,13 @@ impl Balancer {
     pub fn refused(&mut self, now: Duration, name: &Name) {
         if let Some(running) = self.running.remove(name) {
             self.refusing.extend(running.one.copies.iter().map(|copy| (name.clone(), copy.broker)));
+            self.bar(now, &running.one);
         }
-        self.barred_until.insert(name.clone(), now + BACKOFF);
+    }
+
+    /// Without a pause the next plan could choose the same move, and fail in the same way.
+    fn bar(&mut self, now: Duration, one: &Move) {
+        self.barred_until.insert(one.name.clone(), (now + BACKOFF, one.reason.is_healing()));
     }
 
     /// Notes that a move of the last round was not sent. The next round plans again.
@@ -239,7 +247,10 @@ impl Balancer {
         let was_empty = std::mem::replace(&mut self.empty, cluster.empty_brokers());
         let has_newcomer = !self.empty.is_subset(&was_empty);
         self.resting_until.retain(|_, until| *until > now && !has_newcomer);
-        self.barred_until.retain(|_, until| *until > now);
+        let is_whole = |it: &Partition| it.replicas.iter().all(|id| cluster.loss(it, *id).is_none());
+        self.barred_until.retain(|name, (until, has_healed)| {
+            *until > now && (*has_healed || cluster.find(name).is_some_and(|at| is_whole(&cluster.partitions[at])))
+        });
         self.adopt(now, cluster);
         self.undeleted = self.clearing.update(now, cluster, |id| self.running.values().any(|it| it.one.from.contains(&id)));
         self.follow(now, cluster, !has_too_many_down, &mut round);
@@ -287,7 +298,7 @@ impl Balancer {
 
     /// Looks at each move that has begun.
     fn follow(&mut self, now: Duration, cluster: &Cluster, may_act: bool, round: &mut Round) {
-        let mut stalled = Vec::new();
+        let (mut stalled, heals) = (Vec::new(), self.running.values().any(|it| it.stage == Stage::Copying && it.one.reason.is_healing()));
         for (name, mut it) in std::mem::take(&mut self.running) {
             let Some(at) = cluster.find(&name) else {
                 round.events.push(Event::GivenUp(it.one, Cause::Deleted));
@@ -309,16 +320,23 @@ impl Balancer {
                 Stage::Astray(cause) => {
                     // Only the controller lists reassignments, so another target is not old news.
                     let is_back = it.cancelled.is_some() && partition.replicas.len() == it.one.from.len();
-                    ended = (waited > PATIENCE || is_back || partition.target.is_some()).then(|| it.cancelled.unwrap_or(cause));
+                    // A broker may be late with a move between its directories.
+                    let is_certain = cluster.is_current && partition.replicas != it.one.to;
+                    ended =
+                        (waited > PATIENCE || is_back || is_certain || partition.target.is_some()).then(|| it.cancelled.unwrap_or(cause));
                 }
                 Stage::Copying => {
-                    if let Some(cause) = moving::should_cancel(cluster, at, &it.one).filter(|_| may_act && partition.target.is_some()) {
+                    let cause = moving::should_cancel(cluster, at, &it.one).or_else(|| self.gives_way(now, cluster, at, &it.one, heals));
+                    if let Some(cause) = cause.filter(|_| may_act && moving::may_cancel(cluster, partition)) {
                         it.cancelled = Some(cause);
                         round.cancel.push(name.clone());
                     }
                     it.copied = moving::copied(cluster, at, &it.one);
                     let lag = it.copied.iter().fold(0, |lag: u64, copied| lag.saturating_add(partition.size.saturating_sub(*copied)));
-                    if lag < it.least_lag {
+                    it.one.size = it.one.size.max(partition.size);
+                    if !cluster.is_sized(partition) || it.one.copies.iter().any(|copy| cluster.directories(copy.broker).is_empty()) {
+                        it.since = now;
+                    } else if lag < it.least_lag {
                         (it.least_lag, it.since, it.is_stalled) = (lag, now, false);
                     } else if waited >= STALLED_AFTER && !std::mem::replace(&mut it.is_stalled, true) {
                         stalled.push(name.clone());
@@ -333,10 +351,23 @@ impl Balancer {
         round.events.extend(stalled.into_iter().map(|name| Event::Stalled { needs: self.needs(cluster, &name), name }));
     }
 
+    /// Returns why a move must end for the sake of lost replicas: it shares the throttle with their copies,
+    /// or it keeps one in its own partition. `heals` says that such copies are under way.
+    fn gives_way(&self, now: Duration, cluster: &Cluster, at: usize, one: &Move, heals: bool) -> Option<Cause> {
+        let partition = &cluster.partitions[at];
+        let is_due = |id: &i32| cluster.loss(partition, *id).is_some_and(|loss| self.due_at.get(&loss).is_some_and(|at| *at <= now));
+        let is_in_the_way = (heals && one.can_wait()) || one.to.iter().any(is_due);
+        // A copy that takes the place of a lost replica heals, whatever it was planned for.
+        let is_healing =
+            one.reason.is_healing() || one.from.iter().any(|id| !one.to.contains(id) && cluster.loss(partition, *id).is_some());
+        (self.timers.is_some() && self.rules.acts() && is_in_the_way && !is_healing).then_some(Cause::Healing)
+    }
+
     fn give_up(&mut self, now: Duration, one: Move, cause: Cause, round: &mut Round) {
-        // Without a pause the next plan could choose the same move, and fail in the same way.
-        if !matches!(cause, Cause::Down(_) | Cause::Returned(_)) {
-            self.barred_until.insert(one.name.clone(), now + BACKOFF);
+        if matches!(cause, Cause::Down(_) | Cause::Returned(_) | Cause::Healing) {
+            self.resting_until.remove(&one.name);
+        } else {
+            self.bar(now, &one);
         }
         round.events.push(Event::GivenUp(one, cause));
         self.basis = None;
@@ -367,7 +398,8 @@ impl Balancer {
     fn replan(&mut self, now: Duration, layout: &Layout<'_>, mut scope: Scope, timers: Timers, round: &mut Round) {
         let is_full = |volumes: &[usize]| volumes.iter().any(|volume| layout.spaces[*volume].room(layout.disk_limit.full()) < 0);
         let basis = (scope.due.clone(), layout.pause, layout.nodes.iter().map(|it| (it.id, it.obstacle, is_full(&it.volumes))).collect());
-        let is_fresh = self.basis.as_ref().is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < PLAN_LIFE);
+        let life = if self.blocked_since.is_some() { BLOCKED_PLAN_LIFE } else { PLAN_LIFE };
+        let is_fresh = self.basis.as_ref().is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < life);
         // Nothing else takes a move off a plan that is only advice.
         let is_outdated = |one: &Move| layout.cluster.find(&one.name).is_none_or(|at| layout.cluster.partitions[at].replicas != one.from);
         if is_fresh && !self.is_idle() && (self.rules.acts() || !self.queue.iter().any(is_outdated)) {
@@ -426,20 +458,22 @@ impl Balancer {
     /// Begins the planned moves that may begin, in their order.
     fn begin(&mut self, now: Duration, layout: &mut Layout<'_>, round: &mut Round) {
         let cluster = layout.cluster;
-        // Healing waits only for other healing.
+        // Healing waits only for other healing, and evening waits for all of it.
         let (mut all, mut healing) = (Seats::new(self.rules.max_moves), Seats::new(self.rules.max_moves));
-        let mut seat = |one: &Move, leader: Option<i32>, must: bool| {
-            let is_seated = must || if one.reason.is_healing() { &healing } else { &all }.are_free(one, leader);
+        let mut seat = |one: &Move, partition: Option<&Partition>, must: bool| {
+            let (leader, size) = (partition.and_then(|it| it.leader), partition.filter(|it| cluster.is_sized(it)).map(|it| it.size));
+            let is_free = if one.reason.is_healing() { &healing } else { &all }.are_free(one, leader);
+            let is_seated = must || (is_free && (healing.is_empty() || !one.can_wait()));
             if is_seated {
-                all.take(one, leader);
+                all.take(one, leader, size);
                 if one.reason.is_healing() {
-                    healing.take(one, leader);
+                    healing.take(one, leader, size);
                 }
             }
             is_seated
         };
         for it in self.running.values() {
-            seat(&it.one, cluster.find(&it.one.name).and_then(|at| cluster.partitions[at].leader), true);
+            seat(&it.one, cluster.find(&it.one.name).map(|at| &cluster.partitions[at]), true);
         }
         let has_waited = self.blocked_since.is_some_and(|since| now.saturating_sub(since) > BLOCKED_FOR);
         for one in std::mem::take(&mut self.queue) {
@@ -448,9 +482,9 @@ impl Balancer {
                 continue;
             };
             match moving::may_begin(layout, at, &one) {
-                Ok(volumes) if seat(&one, cluster.partitions[at].leader, false) => {
+                Ok(volumes) if seat(&one, Some(&cluster.partitions[at]), false) => {
                     volumes.into_iter().for_each(|volume| layout.spaces[volume].free -= layout.parts[at].size);
-                    if !one.copies.is_empty() && matches!(one.reason, Reason::Skew(_)) {
+                    if one.can_wait() {
                         self.resting_until.insert(one.name.clone(), now + MOVES_EVERY);
                     }
                     self.clearing.note(now, cluster, at, &one, self.rules.disk_limit);
@@ -459,7 +493,7 @@ impl Balancer {
                 }
                 Err(Obstacle::Lasting(cause)) => round.events.push(Event::GivenUp(one, cause)),
                 Err(Obstacle::Passing(cause)) if has_waited => {
-                    self.barred_until.insert(one.name.clone(), now + BACKOFF);
+                    self.bar(now, &one);
                     round.events.push(Event::GivenUp(one, cause));
                 }
                 Ok(_) | Err(Obstacle::Passing(_)) => self.queue.push(one),

@@ -47,6 +47,8 @@ pub struct Partition {
 pub struct Broker {
     pub rack: Option<String>,
     pub is_running: bool,
+    /// Whether the metadata says so of all its directories, which counts even if it is silent.
+    pub is_cordoned: bool,
     /// `None` if it has not described them.
     pub directories: Option<Vec<Directory>>,
 }
@@ -78,6 +80,8 @@ pub struct Cluster {
     pub(crate) partitions: Vec<Partition>,
     /// Includes those that are not registered, but have a replica.
     pub(crate) brokers: BTreeMap<i32, Broker>,
+    /// Whether the metadata has every change that the balancer has made. A broker's may lag.
+    pub is_current: bool,
 }
 
 impl Cluster {
@@ -126,6 +130,11 @@ impl Cluster {
 
     pub(crate) fn directories(&self, id: i32) -> &[Directory] {
         self.brokers.get(&id).and_then(|broker| broker.directories.as_deref()).unwrap_or_default()
+    }
+
+    /// Returns whether a broker has told the size of a partition. Otherwise it looks empty.
+    pub(crate) fn is_sized(&self, partition: &Partition) -> bool {
+        partition.isr.iter().any(|id| !self.directories(*id).is_empty())
     }
 
     /// Returns the brokers that describe a directory for new replicas, and have no replica.

@@ -136,6 +136,8 @@ fn nodes_and_spaces(cluster: &Cluster) -> (Vec<Node>, Vec<Space<'_>>) {
         }
         let obstacle = if !broker.is_running {
             Some(Cause::Down(id))
+        } else if broker.is_cordoned {
+            Some(Cause::Cordoned(id))
         } else if broker.directories.is_none() {
             Some(Cause::Silent(id))
         } else if !directories.is_empty() && directories.iter().all(|it| it.is_cordoned || it.is_offline) {

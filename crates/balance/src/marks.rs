@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | `add-broker`, `drain`, `decommission` | `07:3` | `07:03` |
 //! | `rebalance` | `007:3` | `007:03`, and `007:003` for moves between directories |
-//! | The controller | `0007:3` | The rate itself begins with `000` |
+//! | The controller | `0007:3`, and `0007:03` for a move between directories | The rate itself begins with `000` |
 
 /// The names of the configs for one side of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

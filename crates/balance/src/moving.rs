@@ -37,14 +37,19 @@ impl Seats {
         one.copies.iter().map(|it| it.broker).chain(sender)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.moves == 0
+    }
+
     pub(crate) fn are_free(&self, one: &Move, leader: Option<i32>) -> bool {
         self.moves < AT_ONCE && Seats::brokers(one, leader).all(|id| self.taken.get(&id).is_none_or(|taken| *taken < self.of_broker))
     }
 
-    pub(crate) fn take(&mut self, one: &Move, leader: Option<i32>) {
+    /// `size` is `None` if it is not known.
+    pub(crate) fn take(&mut self, one: &Move, leader: Option<i32>, size: Option<u64>) {
         self.moves += 1;
         for id in Seats::brokers(one, leader) {
-            *self.taken.entry(id).or_default() += if one.size <= QUICK { 1 } else { SEATS_OF_A_COPY };
+            *self.taken.entry(id).or_default() += if size.is_some_and(|size| size <= QUICK) { 1 } else { SEATS_OF_A_COPY };
         }
     }
 }
@@ -112,13 +117,14 @@ pub(crate) fn copied(cluster: &Cluster, at: usize, one: &Move) -> Vec<u64> {
     one.copies.iter().map(|copy| arrived(cluster, at, one, copy).map_or(0, |(_, stored)| stored.size)).collect()
 }
 
-/// Returns why a reassignment under way should be cancelled.
+/// Returns whether a reassignment is under way whose cancellation leaves a replica that is in sync.
+pub(crate) fn may_cancel(cluster: &Cluster, partition: &Partition) -> bool {
+    partition.target.is_some() && partition.isr.iter().any(|id| partition.replicas.contains(id) && cluster.loss(partition, *id).is_none())
+}
+
+/// Returns why a reassignment under way has failed or is not needed any more.
 pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<Cause> {
     let partition = &cluster.partitions[at];
-    // To cancel would delete the last replica that is in sync.
-    if !partition.isr.iter().any(|id| partition.replicas.contains(id) && cluster.loss(partition, *id).is_none()) {
-        return None;
-    }
     let failure = |copy: &Destination| match cluster.loss(partition, copy.broker) {
         Some(Reason::BrokerDown(id)) => Some(Cause::Down(id)),
         Some(_) => Some(Cause::Failed(copy.broker)),

@@ -42,6 +42,11 @@ impl Move {
         self.size.saturating_mul(self.copies.len() as u64)
     }
 
+    /// Returns whether it copies only for the sake of an even load.
+    pub(crate) fn can_wait(&self) -> bool {
+        !self.copies.is_empty() && matches!(self.reason, Reason::Skew(_) | Reason::Resumed)
+    }
+
     /// Returns the new replicas, as in `1,4` or `1,4:/data/b`.
     pub fn destinations(&self) -> String {
         let with_directory = |id: &i32| match self.copies.iter().find(|it| it.broker == *id).and_then(|it| it.directory.as_ref()) {

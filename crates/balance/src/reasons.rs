@@ -94,6 +94,7 @@ pub enum Cause {
     OthersMove,
     Waiting,
     Moving,
+    Healing,
     NoLeader,
     OutOfSync,
     MinIsr,
@@ -137,6 +138,7 @@ impl Cause {
             }
             Cause::Waiting => ("waiting", "that has not lasted long enough yet", ""),
             Cause::Moving => ("moving", "a move is under way there", "wait until it has ended"),
+            Cause::Healing => ("healing", "lost replicas go first", ""),
             Cause::NoLeader => ("noLeader", "there is no leader to copy from", "start a broker that has the records"),
             Cause::OutOfSync => ("outOfSync", "a replica is not in sync", "wait until it has caught up"),
             Cause::MinIsr => ("minIsr", "a move would refuse acks=all", "lower the topic's min.insync.replicas to its replication factor"),
@@ -144,7 +146,7 @@ impl Cause {
                 ("throttlesAll", "the topic throttles all its replicas with *", "delete its configs *.replication.throttled.replicas")
             }
             Cause::Unreadable => ("unreadable", "the topic's configs cannot be read", "use a login that has DescribeConfigs on it"),
-            Cause::Refused => ("refused", "the last try has failed", ""),
+            Cause::Refused => ("refused", "the last try has failed", "it is tried again after a minute"),
             Cause::Resting => ("resting", "a partition moves at most once in 6 hours", ""),
             Cause::Excluded => ("excluded", "balancer.exclude.topics matches the topic", ""),
             Cause::NoBroker => ("noBroker", "no other broker can take a replica", "add a broker, or uncordon one"),

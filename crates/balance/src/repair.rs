@@ -117,7 +117,7 @@ pub(crate) fn relieve(layout: &mut Layout<'_>, scope: &Scope) -> Left {
                 };
                 match found {
                     Ok(target) => layout.relocate(at, from, target, reason),
-                    Err(cause) => obstacle = Some((cause, at)),
+                    Err(cause) => obstacle = Some((if cause == Cause::NoBroker { Cause::NoRoom } else { cause }, at)),
                 }
             }
         }

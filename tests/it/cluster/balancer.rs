@@ -113,5 +113,36 @@ fn a_setting_that_could_not_be_followed_is_refused() {
     set(&cluster, "balancer.mode=off");
     eventually(&cluster, "kafka-configs --describe --entity-type brokers --entity-default", |said| said.contains("balancer.mode=off"));
     eventually(&cluster, "ottla cluster balancer", |said| said == "The balancer is off.\n");
+    set(&cluster, "balancer.exclude.topic=a");
+    eventually(&cluster, "ottla cluster balancer", |said| said.contains("is unknown, and probably means balancer.exclude.topics"));
     assert!(ask(&cluster, "ottla cluster --help").1.contains("\n  balancer status        Show what"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_of_a_record() {
+    let mut cluster = Cluster::start();
+    create(&cluster, "healed", "3:1");
+    create(&cluster, "lost", "3:2");
+    fill(&cluster, "healed", 1).await;
+    // Broker 3 becomes the only one with the records of `lost`.
+    done(&cluster, "kafka-configs --alter --topic lost --add-config min.insync.replicas=1,unclean.leader.election.enable=true");
+    cluster.take(2).kill();
+    eventually(&cluster, "kafka-topics --describe --topic lost", |said| said.contains("Isr: 3\t"));
+    fill(&cluster, "lost", 1).await;
+    assert_eq!(cluster.take(3).terminate(), Some(0));
+    cluster.start_nodes(&[2]);
+    set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
+    for topic in ["healed", "lost"] {
+        eventually(&cluster, &format!("kafka-topics --describe --topic {topic}"), |said| {
+            said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t")
+        });
+    }
+    cluster.start_nodes(&[3]);
+    let strays = || {
+        let names = std::fs::read_dir(cluster.dir.path().join("data-3")).expect("listed").flatten().map(|it| it.file_name());
+        let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with("-stray"));
+        names.map(|name| name.split('-').next().unwrap_or_default().to_owned()).collect::<Vec<_>>()
+    };
+    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 2.86 MiB of former replicas")));
+    assert_eq!(strays(), ["lost"]);
 }

@@ -109,3 +109,32 @@ fn a_new_broker_gets_its_share_of_partitions_that_have_just_moved() {
     settle(&mut world);
     assert_eq!(world.mib(), [1600; 5]);
 }
+
+#[test]
+fn a_silent_broker_keeps_its_cordon_and_unknown_sizes_count_as_large() {
+    let (mut world, mut balancer) = (World::of("----").with("t", 8, &[1, 2], 100), with(Rules { max_moves: 1, ..in_mode(Mode::Heal) }));
+    world.stop(2);
+    [1, 3, 4].into_iter().for_each(|id| world.machine(id).is_silent = true);
+    world.machine(3).disks[0].is_cordoned = true;
+    world.logs.iter_mut().for_each(|it| it.state.size = 0);
+    assert_eq!(after(&mut world, &mut balancer, 20 * MINUTE).begin.iter().map(|it| &it.to).collect::<Vec<_>>(), [&[1, 4]]);
+    world.round(&mut balancer, SECOND);
+    world.round(&mut balancer, 20 * MINUTE);
+    assert!(!balancer.is_stalled(&world.logs[0].state.name), "nobody has said how far the copy is");
+}
+
+#[test]
+fn evening_gives_way_to_healing_and_its_failure_does_not_delay_that() {
+    let mut world = World::of("-----").with("t", 6, &[1, 2], 100).with("t", 6, &[3, 2], 100);
+    let mut balancer = with(Rules::default());
+    let evening = after(&mut world, &mut balancer, 20 * MINUTE).begin;
+    let copies: Vec<_> = evening.iter().filter(|it| !it.copies.is_empty()).collect();
+    world.cancel(&copies[0].name);
+    after(&mut world, &mut balancer, 40 * SECOND);
+    balancer.configure(Timers { heal_after: SECOND, ..Timers::default() }, Rules { max_moves: 100, ..Rules::default() });
+    world.stop(2);
+    (0..5).for_each(|_| drop(world.round(&mut balancer, SECOND)));
+    for state in world.logs.iter().map(|it| &it.state) {
+        assert!(state.target.as_ref().is_some_and(|to| !to.contains(&2)), "{state:?}");
+    }
+}

@@ -124,7 +124,8 @@ impl World {
                 Directory { path: at.to_string(), space, is_offline: disk.is_offline, is_cordoned: disk.is_cordoned, replicas }
             };
             let directories = (!machine.is_down && !machine.is_silent).then(|| machine.disks.iter().enumerate().map(directory).collect());
-            cluster.add(*id, Broker { rack: machine.rack.clone(), is_running: !machine.is_down, directories });
+            let is_cordoned = machine.disks.iter().all(|it| it.is_cordoned);
+            cluster.add(*id, Broker { rack: machine.rack.clone(), is_running: !machine.is_down, is_cordoned, directories });
         }
         cluster
     }

@@ -9,15 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_balance::Name;
 use ottla_balance::marks::{self, OF_CONTROLLER};
 
+use super::api_error::ApiError;
 use super::config_names::BALANCER_CONFIGS;
+use super::configs::{MAX_VALUE_LENGTH, config_record};
+use super::directories::is_cordoned;
 use super::partition_change::{Election, PartitionChange};
 use super::{Controller, ControllerResult};
 use crate::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
 use crate::metadata::record::VersionedRecord;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::IncrementalAlterConfigsRequest;
-use crate::protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
-use crate::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 /// The values of [`BALANCER_CONFIGS`] that are set for the whole cluster.
 pub(crate) type StoredSettings = [Option<String>; BALANCER_CONFIGS.len()];
@@ -63,31 +62,26 @@ pub enum BalancerStep {
 /// What a step has left undone.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct BalancerOutcome {
-    /// The topics and brokers that have not taken their throttles, and why.
-    pub(crate) unthrottled: BTreeMap<ConfigResource, String>,
+    /// The topics that have not taken their throttles, and why.
+    pub(crate) unthrottled: BTreeMap<String, String>,
     pub(crate) refused: BTreeMap<Name, String>,
     /// The moves whose partitions or settings have changed since the plan.
     pub(crate) outdated: BTreeSet<Name>,
 }
 
 impl Controller {
-    pub(super) fn balance(&mut self, step: &BalancerStep) -> ControllerResult<BalancerOutcome> {
+    pub(super) fn balance(&self, step: &BalancerStep) -> ControllerResult<BalancerOutcome> {
         let (cancel, begin, elect, settings) = match step {
             BalancerStep::Throttle(throttles) => return self.throttle(throttles),
             BalancerStep::Move { cancel, begin, elect, settings } => (cancel, begin, elect, settings),
         };
         let mut records: Vec<VersionedRecord> = cancel.iter().filter_map(|one| self.cancel_own(one)).collect();
         let (mut outcome, is_allowed) = (BalancerOutcome::default(), stored_settings(&self.image) == **settings);
-        for Reassignment { name, from, to } in begin {
-            let partition = self.image.topics.partition(&name.topic, name.partition);
-            if !is_allowed || !partition.is_some_and(|it| it.replicas == *from && !it.is_reassigning() && it.has_leader()) {
-                outcome.outdated.insert(name.clone());
-                continue;
-            }
-            let wanted = ReassignablePartition { partition_index: name.partition, replicas: Some(to.clone()), ..Default::default() };
-            match self.reassign(&name.topic, &wanted, false) {
-                Ok(record) => records.extend(record),
-                Err(error) => _ = outcome.refused.insert(name.clone(), error.message.unwrap_or_else(|| error.code.name().to_owned())),
+        for one in begin {
+            match is_allowed.then(|| self.begin_own(one)).flatten() {
+                None => _ = outcome.outdated.insert(one.name.clone()),
+                Some(Ok(record)) => records.extend(record),
+                Some(Err(error)) => _ = outcome.refused.insert(one.name.clone(), error.message.unwrap_or_default()),
             }
         }
         // The balancer asks again for an election that has had no effect.
@@ -95,16 +89,34 @@ impl Controller {
         ControllerResult { records, response: outcome }
     }
 
-    /// Ends a move without dropping a replica that is in sync for one that is not. Kafka's cancellation
-    /// drops every new replica, which could refuse writes until the next copy has arrived.
+    /// Returns `None` if the plan is outdated. A request must name only registered brokers, but here a lost
+    /// replica may stay until a broker is found for it.
+    fn begin_own(&self, Reassignment { name, from, to }: &Reassignment) -> Option<Result<Option<VersionedRecord>, ApiError>> {
+        let topic = self.image.topics.topic(&name.topic)?;
+        let partition = topic.partition(name.partition).filter(|it| it.replicas == *from && !it.is_reassigning() && it.has_leader())?;
+        let is_open = |id: &i32| self.image.cluster.broker(*id).is_some_and(|broker| broker.is_active() && !is_cordoned(broker));
+        if !to.iter().enumerate().all(|(at, id)| !to[..at].contains(id) && (from.contains(id) || is_open(id))) {
+            return None;
+        }
+        let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+        let default_directory = |id: i32| self.default_directory(id);
+        let change = self.change_of(topic, name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
+        Some(self.change_replicas(&name.topic, to, false, change))
+    }
+
+    /// Ends a move without dropping a replica that is in sync for one that is lost. Kafka's cancellation
+    /// drops every new replica, which could refuse writes until the next copy has arrived, and it forgets
+    /// the preferred leader.
     fn cancel_own(&self, one: &Reassignment) -> Option<VersionedRecord> {
         let topic = self.image.topics.topic(&one.name.topic)?;
         let partition = topic.partition(one.name.partition).filter(|it| it.is_reassigning())?;
         let (mut replicas, target) = before_and_after(partition);
+        replicas.sort_by_key(|id| one.from.iter().position(|other| other == id));
         let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         for &new in partition.adding_replicas.iter().filter(|id| partition.isr.contains(id)) {
-            let dispensable = replicas.iter_mut().filter(|id| partition.removing_replicas.contains(id) && !partition.isr.contains(id));
-            dispensable.min_by_key(|id| acceptable(**id)).into_iter().for_each(|id| *id = new);
+            let is_dispensable = |id: i32| !partition.isr.contains(&id) && (!target.contains(&id) || !acceptable(id));
+            let worst = replicas.iter_mut().filter(|id| is_dispensable(**id)).min_by_key(|id| (acceptable(**id), target.contains(id)));
+            worst.into_iter().for_each(|id| *id = new);
         }
         let isr: Vec<i32> = partition.isr.iter().copied().filter(|id| replicas.contains(id)).collect();
         if target != one.to || !isr.iter().any(|id| acceptable(*id)) {
@@ -117,43 +129,29 @@ impl Controller {
             .build()
     }
 
-    fn throttle(&mut self, throttles: &Throttles) -> ControllerResult<BalancerOutcome> {
-        let (mut changes, mut outcome) = (BTreeMap::<ConfigResource, Vec<AlterableConfig>>::new(), BalancerOutcome::default());
-        let mut change = |resource: ConfigResource, name: &str, value: Option<String>| {
-            let config =
-                AlterableConfig { name: name.to_owned(), config_operation: i8::from(value.is_none()), value, ..Default::default() };
-            changes.entry(resource).or_default().push(config);
-        };
-        for ((topic, list), own) in &throttles.lists {
-            let topic = ConfigResource::topic(topic);
+    /// A request would validate all configs of a topic again. One that has become invalid must not keep
+    /// its topic from being healed, and no other config depends on these.
+    fn throttle(&self, throttles: &Throttles) -> ControllerResult<BalancerOutcome> {
+        let (mut records, mut outcome) = (Vec::new(), BalancerOutcome::default());
+        for ((name, list), own) in throttles.lists.iter().filter(|((name, _), _)| self.image.topics.topic(name).is_some()) {
+            let topic = ConfigResource::topic(name);
             let present = self.image.configs.value(&topic, list).unwrap_or_default();
-            if marks::is_all(present) {
-                outcome.unthrottled.insert(topic, format!("the topic has {list}=*"));
-                continue;
-            }
             let foreign = marks::entries(present).filter(|entry| !marks::is_own(OF_CONTROLLER, entry));
-            let all: Vec<&str> = foreign.chain(own.iter().map(String::as_str)).collect();
-            change(topic, list, (!all.is_empty()).then(|| all.join(",")));
+            let value = foreign.chain(own.iter().map(String::as_str)).collect::<Vec<_>>().join(",");
+            if marks::is_all(present) || value.len() > MAX_VALUE_LENGTH {
+                outcome
+                    .unthrottled
+                    .insert(name.clone(), format!("its {list} is {}", if marks::is_all(present) { "*" } else { "too long" }));
+            } else {
+                records.push(config_record(&topic, list, Some(value).filter(|value| !value.is_empty())));
+            }
         }
         for ((id, name), rate) in &throttles.rates {
             let broker = ConfigResource::broker(*id);
             if self.image.configs.value(&broker, name).is_none_or(|present| marks::mark(present) == OF_CONTROLLER) {
-                change(broker, name, rate.clone());
+                records.push(config_record(&broker, name, rate.clone()));
             }
         }
-        let resources = changes.iter().map(|(resource, configs)| AlterConfigsResource {
-            resource_type: resource.type_.code(),
-            resource_name: resource.name.clone(),
-            configs: configs.clone(),
-            ..Default::default()
-        });
-        let request = IncrementalAlterConfigsRequest { resources: resources.collect(), ..Default::default() };
-        self.incremental_alter_configs(&request).map(|response| {
-            for (resource, result) in changes.into_keys().zip(response.responses).filter(|(_, it)| it.error_code != ErrorCode::None.code())
-            {
-                outcome.unthrottled.insert(resource, result.error_message.unwrap_or_default());
-            }
-            outcome
-        })
+        ControllerResult { records, response: outcome }
     }
 }

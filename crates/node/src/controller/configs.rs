@@ -22,7 +22,7 @@ const DEAD_LETTER_QUEUE: &str = "errors.deadletterqueue.topic.name";
 const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
 /// The largest length of a config's value, in UTF-16 units, as Java counts.
-const MAX_VALUE_LENGTH: usize = i16::MAX as usize;
+pub(super) const MAX_VALUE_LENGTH: usize = i16::MAX as usize;
 
 /// How IncrementalAlterConfigs changes a config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,6 +10,12 @@ use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use crate::protocol::messages::*;
 
+/// Returns whether no directory of a broker takes new replicas.
+pub(crate) fn is_cordoned(broker: &BrokerRegistration) -> bool {
+    let cordoned = broker.cordoned_directories.as_deref().unwrap_or_default();
+    !broker.directories.is_empty() && broker.directories.iter().all(|id| cordoned.contains(id))
+}
+
 impl Controller {
     /// Answers AssignReplicasToDirs, in which a broker reports the directories of its replicas. A
     /// replica in an offline directory stops leading its partition.

@@ -57,7 +57,7 @@ impl Controller {
         ControllerResult { records, response }
     }
 
-    pub(super) fn reassign(
+    fn reassign(
         &self,
         name: &str,
         wanted: &ReassignablePartition,
@@ -72,7 +72,10 @@ impl Controller {
         let change = self.change_of(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic));
         match &wanted.replicas {
             None => self.cancel(topic, change),
-            Some(replicas) => self.change_replicas(name, replicas, allow_replication_factor_change, change),
+            Some(replicas) => {
+                self.validate_assignment(replicas, None)?;
+                self.change_replicas(name, replicas, allow_replication_factor_change, change)
+            }
         }
     }
 
@@ -107,14 +110,13 @@ impl Controller {
         Ok(change.build())
     }
 
-    fn change_replicas(
+    pub(super) fn change_replicas(
         &self,
         topic: &str,
         replicas: &[i32],
         allow_replication_factor_change: bool,
         change: PartitionChange<'_>,
     ) -> Result<Option<VersionedRecord>, ApiError> {
-        self.validate_assignment(replicas, None)?;
         let partition = change.partition;
         let current = partition.replicas.iter().filter(|id| !partition.removing_replicas.contains(id)).count();
         if !allow_replication_factor_change && current != replicas.len() {

@@ -10,6 +10,7 @@ use ottla_wire::internal::Collect;
 
 use super::api_error::{ApiError, error_of};
 use super::config_policy::Accepted;
+use super::directories::is_cordoned;
 use super::placement::{UsableBroker, place};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, apply_quota};
 use crate::common::topic_name;
@@ -297,11 +298,7 @@ impl Controller {
     }
 
     fn place(&mut self, partitions: usize, replication_factor: i16) -> Result<Vec<Vec<i32>>, String> {
-        let usable = self.image.cluster.brokers.values().filter(|broker| {
-            let cordoned = broker.cordoned_directories.as_deref().unwrap_or_default();
-            let uncordoned = broker.directories.is_empty() || broker.directories.iter().any(|id| !cordoned.contains(id));
-            !broker.in_controlled_shutdown && uncordoned
-        });
+        let usable = self.image.cluster.brokers.values().filter(|broker| !broker.in_controlled_shutdown && !is_cordoned(broker));
         let usable = usable.map(|broker| UsableBroker { id: broker.id, rack: broker.rack.clone(), fenced: broker.fenced });
         place(usable, partitions, replication_factor, &mut self.random)
     }

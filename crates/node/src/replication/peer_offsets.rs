@@ -5,7 +5,9 @@ use crate::client::conn::Connection;
 use crate::common::topic_partition::TopicPartition;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::ListOffsetsRequest;
+use crate::protocol::messages::OffsetForLeaderEpochRequest;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use crate::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 
 pub(crate) struct PeerOffsets {
     pub(crate) local_log_start_offset: i64,
@@ -37,4 +39,19 @@ pub(super) fn answer(found: Option<(i16, i32, i64)>) -> Result<(i32, i64), Strin
         ErrorCode::TopicAuthorizationFailed => Err("does not say its offsets; give the brokers Describe on the topic".to_owned()),
         error => Err(format!("responds with {}", error.name())),
     }
+}
+
+/// Returns the leader's largest epoch that is not above `leader_epoch`, and where it ends.
+pub(super) async fn end_of_epoch(
+    connection: &Connection,
+    name: &TopicPartition,
+    (replica_id, current_leader_epoch): (i32, i32),
+    leader_epoch: i32,
+) -> Result<(i32, i64), String> {
+    let asked = OffsetForLeaderPartition { partition: name.partition, current_leader_epoch, leader_epoch, ..Default::default() };
+    let topics = vec![OffsetForLeaderTopic { topic: name.topic.clone(), partitions: vec![asked], ..Default::default() }];
+    let response = connection.send(&OffsetForLeaderEpochRequest { replica_id, topics, ..Default::default() }).await;
+    let response = response.map_err(|error| error.to_string())?;
+    let found = response.topics.first().and_then(|it| it.partitions.first());
+    answer(found.map(|it| (it.error_code, it.leader_epoch, it.end_offset))).map_err(|problem| format!("the leader {problem}"))
 }

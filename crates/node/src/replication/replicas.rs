@@ -14,6 +14,7 @@
 
 mod changes;
 mod peers;
+mod strays;
 mod switch_off;
 mod tiers;
 mod upload_room;
@@ -78,6 +79,7 @@ pub struct Replicas {
     group_commit: GroupCommit,
     arrears: Mutex<Arrears>,
     tiers: Tiers,
+    strays: strays::Strays,
     /// Set by [`Replicas::shared`].
     this: Weak<Replicas>,
 }
@@ -111,6 +113,7 @@ impl Replicas {
             fetchers: OnceLock::new(),
             arrears: Mutex::default(),
             tiers: Tiers::default(),
+            strays: Default::default(),
             this: Weak::new(),
         }
     }
@@ -294,10 +297,7 @@ impl Replicas {
     /// Creates all partitions of this broker, with the logs that are on its disks.
     fn apply_first(&self, image: &MetadataImage) {
         self.renew_log_defaults(image);
-        self.log_dirs.settle(&|found| {
-            let topic = image.topics.topic(&found.topic)?;
-            topic.partition(found.partition)?.replicas.contains(&self.host.broker_id).then_some(topic.id)
-        });
+        self.set_strays_aside(image);
         let mut partitions = Vec::new();
         for topic in image.topics.iter() {
             partitions.extend(topic.partitions.iter().filter_map(|(&index, registration)| self.apply(topic, index, registration, image)));

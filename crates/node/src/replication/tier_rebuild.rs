@@ -12,11 +12,9 @@ use ottla_log::internal::tier::RemoteEnd;
 use tokio::sync::Semaphore;
 
 use super::partition::Partition;
-use super::peer_offsets::{answer, list_offset};
+use super::peer_offsets::{end_of_epoch, list_offset};
 use super::tier::RemoteTier;
 use crate::client::conn::Connection;
-use crate::protocol::messages::OffsetForLeaderEpochRequest;
-use crate::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use crate::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP};
 
 const REBUILDS_AT_ONCE: usize = 32;
@@ -138,15 +136,7 @@ impl Leader {
         found.map_err(|problem| format!("the leader {problem}"))
     }
 
-    /// Returns the leader's largest epoch that is not above `leader_epoch`, and where it ends.
     async fn end_of(&self, leader_epoch: i32) -> Result<(i32, i64), String> {
-        let name = self.partition.topic_partition();
-        let asked =
-            OffsetForLeaderPartition { partition: name.partition, current_leader_epoch: self.epoch, leader_epoch, ..Default::default() };
-        let topics = vec![OffsetForLeaderTopic { topic: name.topic.clone(), partitions: vec![asked], ..Default::default() }];
-        let request = OffsetForLeaderEpochRequest { replica_id: self.replica_id, topics, ..Default::default() };
-        let response = self.connection.send(&request).await.map_err(|error| error.to_string())?;
-        let found = response.topics.first().and_then(|it| it.partitions.first());
-        answer(found.map(|it| (it.error_code, it.leader_epoch, it.end_offset))).map_err(|problem| format!("the leader {problem}"))
+        end_of_epoch(&self.connection, self.partition.topic_partition(), (self.replica_id, self.epoch), leader_epoch).await
     }
 }

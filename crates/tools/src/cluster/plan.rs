@@ -104,8 +104,10 @@ fn check(
     }
     let is_own = |it: &PartitionReassignment| it.adding_replicas.iter().chain(&it.removing_replicas).any(|id| request.ids.contains(id));
     match under_way.iter().find(|(_, it)| !is_own(it)) {
-        Some((partition, _)) => Err(Failure::new(format!("another move is under way, of {partition}"))
-            .advise("kafka-reassign-partitions --list shows all; wait for them, or stop them with its --cancel")),
+        Some((partition, _)) => Err(Failure::new(format!("another move is under way, of {partition}")).advise(
+            "kafka-reassign-partitions --list shows all; wait for them, or stop them with its --cancel, after 'ottla cluster \
+                 balancer pause' if the balancer makes them",
+        )),
         None => Ok(()),
     }
 }

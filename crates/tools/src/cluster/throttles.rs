@@ -143,7 +143,9 @@ impl Throttles {
             let is_set = |source: ConfigSource| {
                 source == ConfigSource::DynamicBrokerConfig || (side == DIRECTORY && source != ConfigSource::DefaultConfig)
             };
-            let Some(value) = config.filter(|config| is_set(config.source)).map(|config| config.value.clone().unwrap_or_default()) else {
+            let value = config.filter(|config| is_set(config.source)).map(|config| config.value.clone().unwrap_or_default());
+            // The controller's balancer yields to any other rate, and sets its own again afterwards.
+            let Some(value) = value.filter(|value| mark(value) != marks::OF_CONTROLLER) else {
                 self.foreign_rates.remove(&key);
                 self.written.remove(&key);
                 continue;

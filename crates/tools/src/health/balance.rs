@@ -13,6 +13,7 @@ use super::report::{BALANCE, Check, Items, Status};
 use crate::moves::disks::counted_size;
 
 const REBALANCE: &str = "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
+const OF_BALANCER: &str = "'ottla cluster balancer status' says when the balancer mends that, or why not";
 const LEADERS_ONLY: &str = "run 'ottla cluster rebalance --leaders-only', which copies nothing";
 
 /// Returns `None` for one broker with one directory, which has nothing to balance.
@@ -34,7 +35,12 @@ pub(super) fn judge(facts: &Facts) -> Option<Check> {
         }
     }
     if check.gaps.is_empty() {
+        let known = check.findings.len();
         add_findings(&mut check, &ottla_balance::plan(&cluster(facts), &Scope::of_skew()));
+        // The command would also move the topics that the balancer excludes.
+        if facts.balancer["mode"] == "balance" {
+            check.findings[known..].iter_mut().for_each(|it| OF_BALANCER.clone_into(&mut it.advice));
+        }
     }
     check.summary = "no move would make it much more even".to_owned();
     Some(check)
@@ -84,7 +90,7 @@ fn cluster(facts: &Facts) -> Cluster {
     for (id, broker) in &facts.brokers {
         let Broker::Running { disks: Ok(disks), .. } = broker else { continue };
         let directories = Some(disks.iter().map(|disk| directory(&cluster, disk)).collect());
-        cluster.add(*id, ottla_balance::Broker { rack: facts.racks.get(id).cloned(), is_running: true, directories });
+        cluster.add(*id, ottla_balance::Broker { rack: facts.racks.get(id).cloned(), is_running: true, is_cordoned: false, directories });
     }
     cluster
 }

@@ -26,6 +26,8 @@ pub(crate) struct Poll {
 pub(super) struct Order {
     pub(super) number: i64,
     pub(super) directories: Vec<(Name, String)>,
+    /// Whether the broker is to delete the replicas that were replaced while it was down.
+    pub(super) deletes_strays: bool,
 }
 
 /// The response to a poll. Without an order the broker only polls again.
@@ -51,6 +53,7 @@ pub(super) struct Directory {
     /// Zero if it is not known.
     pub(super) total_bytes: u64,
     pub(super) usable_bytes: u64,
+    pub(super) stray_bytes: u64,
     pub(super) is_offline: bool,
     pub(super) is_cordoned: bool,
     pub(super) topics: Vec<(String, Vec<Replica>)>,
@@ -116,6 +119,7 @@ impl Answer {
 impl Order {
     fn write(&self, out: &mut Writer) -> Result<(), EncodeError> {
         out.i64(self.number);
+        out.bool(self.deletes_strays);
         out.array(true, &self.directories, |out, (name, path)| {
             out.string(true, &name.topic)?;
             out.i32(name.partition);
@@ -127,7 +131,7 @@ impl Order {
         let directory = |from: &mut Reader| {
             Ok((Name { topic: from.string(true, "topic")?.into(), partition: from.i32()? }, from.string(true, "path")?))
         };
-        Ok(Order { number: from.i64()?, directories: from.array(true, "directories", directory)? })
+        Ok(Order { number: from.i64()?, deletes_strays: from.bool()?, directories: from.array(true, "directories", directory)? })
     }
 }
 
@@ -159,6 +163,7 @@ impl Directory {
         out.string(true, &self.path)?;
         out.i64(self.total_bytes.cast_signed());
         out.i64(self.usable_bytes.cast_signed());
+        out.i64(self.stray_bytes.cast_signed());
         out.bool(self.is_offline);
         out.bool(self.is_cordoned);
         out.array(true, &self.topics, |out, (topic, replicas)| {
@@ -186,6 +191,7 @@ impl Directory {
             path: from.string(true, "path")?,
             total_bytes: from.i64()?.cast_unsigned(),
             usable_bytes: from.i64()?.cast_unsigned(),
+            stray_bytes: from.i64()?.cast_unsigned(),
             is_offline: from.bool()?,
             is_cordoned: from.bool()?,
             topics: from.array(true, "topics", |from| Ok((from.string(true, "topic")?, from.array(true, "replicas", replica)?)))?,
@@ -202,7 +208,15 @@ mod tests {
     fn a_report_comes_back_whole_and_a_damaged_one_never_panics() {
         let replica = Replica { partition: 7, is_future: true, size: u64::MAX, start: -1, end: 9 };
         let topics = vec![("é".to_owned(), vec![replica; 3])];
-        let directory = Directory { path: "/a".to_owned(), total_bytes: 9, usable_bytes: 4, is_offline: false, is_cordoned: true, topics };
+        let directory = Directory {
+            path: "/a".to_owned(),
+            total_bytes: 9,
+            usable_bytes: 4,
+            stray_bytes: 3,
+            is_offline: false,
+            is_cordoned: true,
+            topics,
+        };
         let report = Report { number: 5, error_codes: vec![0, 9], min_isr: 2, has_directory_rate: true, directories: vec![directory; 2] };
         let request = Poll { broker_id: 1, broker_epoch: 2, report: Some(report.clone()) }.to_request();
         assert_eq!(Poll::in_request(&request).and_then(|poll| poll.report), Some(report));
@@ -217,7 +231,8 @@ mod tests {
 
     #[test]
     fn a_response_without_the_tag_is_from_a_controller_without_a_balancer() {
-        let order = Order { number: 3, directories: vec![(Name { topic: "t".into(), partition: 1 }, "/b".to_owned())] };
+        let order =
+            Order { number: 3, deletes_strays: true, directories: vec![(Name { topic: "t".into(), partition: 1 }, "/b".to_owned())] };
         for answer in [Ok(None), Ok(Some(order)), Err(ErrorCode::StaleBrokerEpoch)] {
             assert_eq!(Answer::in_response(&Answer(answer.clone()).into_response()).0, answer);
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ottla_balance::marks::DIRECTORY;
 use ottla_log::internal::Stall;
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::poll::{Answer, Directory, Order, Poll, Replica, Report};
@@ -25,19 +26,35 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped, or the quorum has ended.
 pub(crate) async fn run(broker: Arc<Broker>) {
+    let strays_are_due = Notify::new();
+    // This asks other brokers and deletes files, for which no report may wait.
+    let delete_strays = async {
+        loop {
+            strays_are_due.notified().await;
+            broker.replicas.delete_replaced_strays().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = follow_leader(&broker, &strays_are_due) => {}
+        () = delete_strays => {}
+    }
+}
+
+async fn follow_leader(broker: &Arc<Broker>, strays_are_due: &Notify) {
     let mut leader = broker.controller.leader();
     loop {
         let known = leader.borrow_and_update().clone();
         tokio::select! {
             biased;
             has_ended = async { leader.wait_for(|now| *now != known).await.is_err() } => if has_ended { return },
-            () = serve(&broker, &known) => {}
+            () = serve(broker, &known, strays_are_due) => {}
         }
     }
 }
 
 /// Serves one leader of the quorum, and never returns.
-async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader) {
+async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, strays_are_due: &Notify) {
     let mut report = None;
     loop {
         let poll = Poll { broker_id: broker.node_id(), broker_epoch: broker.controller.broker_epoch(), report: report.take() };
@@ -52,6 +69,9 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader) {
         match answer {
             Ok(None) => {}
             Ok(Some(order)) => {
+                if order.deletes_strays {
+                    strays_are_due.notify_one();
+                }
                 let broker = Arc::clone(broker);
                 report = spawn_blocking(move || carry_out(&broker, order)).await.ok();
             }
@@ -95,7 +115,8 @@ fn directories(broker: &Broker) -> Vec<Directory> {
         let (total_bytes, usable_bytes) = dir.online.then(|| fs::space(&dir.path).ok()).flatten().unwrap_or_default();
         let (path, topics) =
             (describe_log_dirs::absolute(&dir.path), topics.into_iter().map(|(topic, it)| (topic.to_owned(), it)).collect());
-        Directory { path, total_bytes, usable_bytes, is_offline: !dir.online, is_cordoned: dir.cordoned, topics }
+        let stray_bytes = if dir.online { broker.replicas.stray_bytes(&dir.path) } else { 0 };
+        Directory { path, total_bytes, usable_bytes, stray_bytes, is_offline: !dir.online, is_cordoned: dir.cordoned, topics }
     };
     all.iter().map(describe).collect()
 }

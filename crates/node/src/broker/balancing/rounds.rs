@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use indicatif::HumanBytes;
 use ottla_balance::{Balancer, Meter, Mode, Move, Name, Round, Timers};
 use tokio::time::{sleep, timeout};
 use tracing::error;
 
 use super::journal::Journal;
-use super::poll::Report;
+use super::poll::{Directory, Report};
 use super::status::Shown;
 use super::survey;
 use super::throttles::{self, Needs};
@@ -22,7 +23,7 @@ use crate::broker::context::Node;
 use crate::broker::tasks::{is_stopping, spawn_blocking};
 use crate::common::uuid::Uuid;
 use crate::controller::balancer::{BalancerOutcome, BalancerStep, Reassignment, StoredSettings, Throttles, stored_settings};
-use crate::metadata::image::{BrokerRegistration, ConfigResource, MetadataImage};
+use crate::metadata::image::{BrokerRegistration, MetadataImage};
 use crate::protocol::error_code::ErrorCode;
 
 /// The time after a round that has changed something. A change of leaders ends in the next round.
@@ -31,6 +32,7 @@ const SHORT_PAUSE: Duration = Duration::from_millis(200);
 /// less often.
 const BUSY_PAUSE_EACH: Duration = Duration::from_micros(20);
 const IDLE_PAUSE_EACH: Duration = Duration::from_millis(1);
+const NOTEWORTHY_BYTES: u64 = 1 << 20;
 /// A round that takes longer is shown as stalled.
 const OVERDUE: Duration = Duration::from_secs(60);
 
@@ -63,6 +65,14 @@ fn outline(image: &MetadataImage) -> Outline {
 /// Returns whether any replica could go anywhere else.
 fn has_choice(image: &MetadataImage) -> bool {
     image.cluster.brokers.len() > 1 || image.cluster.brokers.values().any(|broker| broker.directories.len() > 1)
+}
+
+fn stray_notes(reports: &BTreeMap<i32, Report>) -> impl Iterator<Item = String> {
+    let directories = reports.iter().flat_map(|(id, report)| report.directories.iter().map(move |it| (id, it)));
+    directories.filter(|(_, it)| it.stray_bytes >= NOTEWORTHY_BYTES).map(|(id, Directory { stray_bytes, path, .. })| {
+        let size = HumanBytes(*stray_bytes);
+        format!("broker {id} has {size} of former replicas in {path}/*-stray, which take room; delete them unless you need their records")
+    })
 }
 
 fn reassignment(one: &Move) -> Reassignment {
@@ -150,17 +160,18 @@ impl Rounds {
     /// Runs one round, and returns the time until the next.
     async fn round(&mut self) -> Result<Duration, String> {
         let running = self.node.image().cluster.brokers.values().filter(|it| it.is_active()).map(|it| (it.id, Vec::new())).collect();
-        let reports = Arc::new(self.node.balancer_desk.ask(running).await);
+        let reports = Arc::new(self.node.balancer_desk.ask(running, self.config.rules.acts()).await);
         let Round { cancel, begin, elect, events, do_others_move } = self.decide(Arc::clone(&reports)).await?;
         self.journal.tell(events, self.config.rules);
         let changes = !(cancel.is_empty() && begin.is_empty() && elect.is_empty());
-        let (notes, unthrottled) = match self.throttle(&reports, do_others_move).await {
+        let (mut notes, unthrottled) = match self.throttle(&reports, do_others_move).await {
             Ok(both) => both,
             Err(failure) => {
                 begin.iter().for_each(|one| self.balancer.withdraw(&one.name));
                 return Err(failure);
             }
         };
+        notes.extend(stray_notes(&reports));
         let has_begun = !begin.is_empty();
         let begin = self.prepare(begin, &unthrottled).await;
         let outcome = if changes { self.change(&cancel, begin, elect).await } else { Ok(()) };
@@ -197,12 +208,12 @@ impl Rounds {
     }
 
     /// Gives all moves their throttles, and removes the others. Returns notes for the operator, and the
-    /// topics and brokers that have refused.
+    /// topics that have refused.
     async fn throttle(
         &self,
         reports: &BTreeMap<i32, Report>,
         do_others_move: bool,
-    ) -> Result<(Vec<String>, BTreeMap<ConfigResource, String>), String> {
+    ) -> Result<(Vec<String>, BTreeMap<String, String>), String> {
         let moves = self.balancer.running().map(|(one, _)| one).collect();
         let needs = Needs { moves, bytes_per_second: self.config.bytes_per_second, do_others_move };
         let (changes, mut notes) = throttles::changes(&self.node.image(), reports, &needs);
@@ -210,7 +221,7 @@ impl Rounds {
             return Ok((notes, BTreeMap::new()));
         }
         let refused = self.step(BalancerStep::Throttle(changes)).await?.unthrottled;
-        notes.extend(refused.iter().map(|(it, why)| format!("the throttle of {} {} cannot be changed: {why}", it.type_.name(), it.name)));
+        notes.extend(refused.iter().map(|(topic, why)| format!("the topic {topic} takes no throttle, because {why}")));
         Ok((notes, refused))
     }
 
@@ -220,16 +231,15 @@ impl Rounds {
     }
 
     /// Tells the brokers the directories of the copies. Returns the moves that can begin.
-    async fn prepare(&mut self, moves: Vec<Move>, unthrottled: &BTreeMap<ConfigResource, String>) -> Vec<Move> {
+    async fn prepare(&mut self, moves: Vec<Move>, unthrottled: &BTreeMap<String, String>) -> Vec<Move> {
         if self.stored != Some(stored_settings(&self.node.image())) {
             moves.iter().for_each(|one| self.balancer.withdraw(&one.name));
             return Vec::new();
         }
         let (mut refusals, mut orders) = (BTreeMap::<Name, String>::new(), BTreeMap::<i32, Vec<(Name, String)>>::new());
         for one in moves.iter().filter(|one| !one.copies.is_empty()) {
-            let brokers = throttles::sides(one).map(|(id, _)| ConfigResource::broker(id));
-            match brokers.chain([ConfigResource::topic(&*one.name.topic)]).find_map(|resource| unthrottled.get(&resource)) {
-                Some(why) => _ = refusals.insert(one.name.clone(), format!("its throttle cannot be set: {why}")),
+            match unthrottled.get(&*one.name.topic) {
+                Some(why) => _ = refusals.insert(one.name.clone(), format!("the topic takes no throttle: {why}")),
                 None => {
                     for (id, path) in one.copies.iter().filter_map(|copy| Some((copy.broker, copy.directory.clone()?))) {
                         orders.entry(id).or_default().push((one.name.clone(), path));
@@ -237,7 +247,7 @@ impl Rounds {
                 }
             }
         }
-        let reports = if orders.is_empty() { BTreeMap::new() } else { self.node.balancer_desk.ask(orders.clone()).await };
+        let reports = if orders.is_empty() { BTreeMap::new() } else { self.node.balancer_desk.ask(orders.clone(), false).await };
         for (id, directories) in orders {
             for (at, (name, path)) in directories.into_iter().enumerate() {
                 // A broker that has no replica yet says so, and remembers the directory for it. One that is

@@ -14,7 +14,7 @@ use ottla_service::exposition::{Exposition, Labels};
 use serde_json::{Value, json};
 
 use crate::broker::config::BrokerConfig;
-use crate::broker::config::balancer::BalancerConfig;
+use crate::broker::config::balancer::{BalancerConfig, misspelt};
 use crate::controller::balancer::stored_settings;
 use crate::metadata::config::ConfigError;
 use crate::metadata::image::MetadataImage;
@@ -183,7 +183,7 @@ impl Board {
             "planned": sight.planned.iter().map(planned).collect::<Value>(),
             "ended": shown.ended.iter().map(ended).collect::<Value>(),
             "unmended": sight.unmended.iter().map(|it| of_hindrance(it, it.cause.advice_of_controller().as_deref())).collect::<Value>(),
-            "notes": sight.notes,
+            "notes": sight.notes.iter().cloned().chain(misspelt(image)).collect::<Value>(),
         })
     }
 

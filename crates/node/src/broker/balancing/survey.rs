@@ -10,6 +10,7 @@ use ottla_balance::{Broker, Cause, Cluster, Directory, Meter, Name, Partition, S
 use super::poll::{self, Report};
 use crate::broker::config::balancer::BalancerConfig;
 use crate::controller::balancer::before_and_after;
+use crate::controller::directories::is_cordoned;
 use crate::metadata::image::{ConfigResource, MetadataImage};
 
 /// The brokers that move each partition between their directories.
@@ -34,8 +35,12 @@ pub(super) fn cluster(
     for broker in image.cluster.brokers.values() {
         let report = reports.get(&broker.id).filter(|it| broker.is_active() && !it.directories.is_empty());
         let directories = report.map(|it| it.directories.iter().map(|it| directory(&cluster, broker.id, it, meter, now)).collect());
-        cluster.add(broker.id, Broker { rack: broker.rack.clone(), is_running: broker.is_active(), directories });
+        cluster.add(
+            broker.id,
+            Broker { rack: broker.rack.clone(), is_running: broker.is_active(), is_cordoned: is_cordoned(broker), directories },
+        );
     }
+    cluster.is_current = true;
     meter.expire(now);
     cluster.set_rates(&|name| meter.rate(name));
     cluster

@@ -6,14 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::Move;
-use ottla_balance::marks::{self, DIRECTORY, LISTS, OF_CONTROLLER, OF_REBALANCING, OF_RESIZING, SIDES, Side};
+use ottla_balance::marks::{self, DIRECTORY, LISTS, OF_CONTROLLER, SIDES, Side};
 
 use super::poll::Report;
 use crate::controller::balancer::Throttles;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 
+/// What stands before the broker in the entry for a move between its directories.
+const OF_SHIFT: &str = "0";
+
 /// Returns each broker that sends or receives a copy of a move.
-pub(super) fn sides(one: &Move) -> impl Iterator<Item = (i32, Side)> {
+fn sides(one: &Move) -> impl Iterator<Item = (i32, Side)> {
     let shifts = one.copies.iter().filter(|it| one.from.contains(&it.broker)).map(|it| (it.broker, DIRECTORY));
     marks::senders_and_receivers(&one.from, &one.to).into_iter().chain(shifts)
 }
@@ -26,10 +29,21 @@ fn lists(image: &MetadataImage) -> impl Iterator<Item = (&str, &'static str, &st
     })
 }
 
-/// Returns the rates that a balancer has set on registered brokers.
+/// Returns the rates that a balancer has set, also on brokers that have been unregistered since.
 fn own_rates(image: &MetadataImage) -> impl Iterator<Item = (i32, &'static str)> {
-    let all = image.cluster.brokers.keys().flat_map(|id| SIDES.map(|side| (*id, side.rate)));
-    all.filter(|(id, name)| image.configs.value(&ConfigResource::broker(*id), name).is_some_and(|rate| marks::mark(rate) == OF_CONTROLLER))
+    let brokers = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Broker);
+    brokers.flat_map(|(broker, configs)| {
+        let is_own = |side: &Side| configs.get(side.rate).is_some_and(|rate| marks::mark(rate) == OF_CONTROLLER);
+        SIDES.into_iter().filter(is_own).filter_map(|side| Some((broker.name.parse().ok()?, side.rate)))
+    })
+}
+
+/// Returns the broker of an entry if it may still move that replica between its directories. Only its
+/// report can tell.
+fn unreported_shift(image: &MetadataImage, reports: &BTreeMap<i32, Report>, topic: &str, entry: &str) -> Option<i32> {
+    let (partition, id) = marks::numbers(entry).filter(|_| entry.split_once(':').is_some_and(|(_, id)| marks::mark(id) == OF_SHIFT))?;
+    let has_reported = image.cluster.is_active(id) && reports.get(&id).is_some_and(|it| !it.directories.is_empty());
+    (!has_reported && image.topics.partition(topic, partition)?.replicas.contains(&id)).then_some(id)
 }
 
 /// Returns whether a balancer has left throttles, and so perhaps moves.
@@ -48,32 +62,36 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, ne
     let (mut changes, mut rates, mut notes) = (Throttles::default(), BTreeSet::new(), Vec::new());
     for one in needs.moves.iter().filter(|one| image.topics.topic(&one.name.topic).is_some()) {
         for (id, side) in sides(one) {
-            let entry = format!("{OF_CONTROLLER}{}:{id}", one.name.partition);
+            let entry = format!("{OF_CONTROLLER}{}:{}{id}", one.name.partition, if side == DIRECTORY { OF_SHIFT } else { "" });
             changes.lists.entry((one.name.topic.to_string(), side.replicas)).or_default().insert(entry);
-            rates.extend(image.cluster.broker(id).map(|_| (id, side.rate)));
+            rates.extend((side == DIRECTORY || image.cluster.is_active(id)).then_some((id, side.rate)));
         }
     }
-    // A command that has found the balancer's rate relies on it, also between its moves.
-    let mut keeps_rates = needs.do_others_move;
     for (topic, name, list) in lists(image) {
-        keeps_rates |= marks::entries(list).any(|it| marks::is_own(OF_RESIZING, it) || marks::is_own(OF_REBALANCING, it));
         let own: BTreeSet<String> = marks::entries(list).filter(|it| marks::is_own(OF_CONTROLLER, it)).map(str::to_owned).collect();
         let key = (topic.to_owned(), name);
-        if *changes.lists.entry(key.clone()).or_default() == own {
+        let wanted = changes.lists.entry(key.clone()).or_default();
+        for (entry, id) in own.iter().filter_map(|entry| Some((entry, unreported_shift(image, reports, topic, entry)?))) {
+            wanted.insert(entry.clone());
+            rates.insert((id, DIRECTORY.rate));
+        }
+        if *wanted == own {
             changes.lists.remove(&key);
         }
     }
+    // Somebody else's moves may rely on the rates.
+    changes.rates.extend(own_rates(image).filter(|rate| !needs.do_others_move && !rates.contains(rate)).map(|rate| (rate, None)));
     let wanted = format!("{OF_CONTROLLER}{}", needs.bytes_per_second);
-    for &(id, name) in &rates {
+    for (id, name) in rates {
         let present = image.configs.value(&ConfigResource::broker(id), name);
-        let of_person =
-            present.or_else(|| image.configs.value(&ConfigResource::broker_default(), name)).filter(|it| marks::mark(it) != OF_CONTROLLER);
-        if of_person.is_some() || (name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate)) {
+        let (own, foreign) = (present.filter(|it| marks::mark(it) == OF_CONTROLLER), present.filter(|it| marks::mark(it) != OF_CONTROLLER));
+        let is_in_file = name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
+        if is_in_file || foreign.or(image.configs.value(&ConfigResource::broker_default(), name)).is_some() {
             notes.push(format!("broker {id} has its own {name}, which counts instead of balancer.throttle.bytes.per.second"));
-        } else if present != Some(&wanted) {
+            changes.rates.extend(own.map(|_| ((id, name), None)));
+        } else if own != Some(&wanted) {
             changes.rates.insert((id, name), Some(wanted.clone()));
         }
     }
-    changes.rates.extend(own_rates(image).filter(|rate| !keeps_rates && !rates.contains(rate)).map(|rate| (rate, None)));
     (changes, notes)
 }

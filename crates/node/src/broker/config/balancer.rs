@@ -8,9 +8,11 @@ use std::time::Duration;
 use ottla_balance::{DiskLimit, Mode, Rules, Timers};
 
 use crate::common::pattern::Pattern;
+use crate::common::suggest;
 use crate::controller::balancer::StoredSettings;
 pub(super) use crate::controller::config_names::BALANCER_CONFIGS as NAMES;
 use crate::metadata::config::ConfigError;
+use crate::metadata::image::{ConfigResource, MetadataImage};
 
 type Properties = BTreeMap<String, String>;
 
@@ -74,6 +76,16 @@ impl BalancerConfig {
     pub(crate) fn excludes(&self, topic: &str) -> bool {
         self.excluded.as_ref().is_some_and(|pattern| pattern.is_match(topic).unwrap_or(true))
     }
+}
+
+/// Returns a note on each stored config that was probably meant for the balancer. A cluster takes any
+/// name, because it may be a plug-in's.
+pub(crate) fn misspelt(image: &MetadataImage) -> impl Iterator<Item = String> {
+    let names = image.configs.resource(&ConfigResource::broker_default()).into_iter().flat_map(|configs| configs.keys());
+    names.filter(|name| name.starts_with("balancer.") && !NAMES.contains(&name.as_str())).map(|name| {
+        let hint = suggest::closest(name, NAMES).map(|near| format!(", and probably means {near}")).unwrap_or_default();
+        format!("the setting {name} is unknown{hint}")
+    })
 }
 
 /// Turns the commas of a list into `|`, but not those of a count such as `{1,3}`.

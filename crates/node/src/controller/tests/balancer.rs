@@ -88,5 +88,25 @@ fn throttles_that_a_person_has_set_since_the_plan_stay() {
     let configs = &cluster.controller.image().configs;
     assert_eq!([FOLLOWER.replicas, LEADER.replicas].map(|list| configs.value(&topic, list)), [Some("0:9,000:2,0000:4"), Some("*")]);
     assert_eq!([1, 2, 3, 4].map(|id| configs.value(&ConfigResource::broker(id), LEADER.rate)), [Some("7"), Some("7"), None, Some("0009")]);
-    assert_eq!(outcome.unthrottled.into_keys().collect::<Vec<_>>(), [topic]);
+    assert_eq!(outcome.unthrottled.into_keys().collect::<Vec<_>>(), ["t"]);
+}
+
+#[test]
+fn a_cancellation_restores_the_order_and_a_lost_replica_need_not_be_registered() {
+    let mut cluster = Cluster::with_partition();
+    cluster.run(|controller| controller.unregister_broker(&UnregisterBrokerRequest { broker_id: 3, ..Default::default() }));
+    assert_eq!(cluster.step(Vec::new(), one(&[1, 2, 3], &[4, 2, 3])), BalancerOutcome::default());
+    cluster.step(one(&[1, 2, 3], &[4, 2, 3]), Vec::new());
+    assert_eq!(cluster.partition("t", 0).replicas, [1, 2, 3]);
+    cluster.heartbeat(5, true);
+    assert_eq!(cluster.step(Vec::new(), one(&[1, 2, 3], &[1, 2, 5])).outdated.len(), 1, "the target is stopping");
+}
+
+#[test]
+fn a_topic_with_an_invalid_config_takes_its_throttle() {
+    let (mut cluster, topic) = (Cluster::with_partition(), ConfigResource::topic("t"));
+    cluster.store(&topic, "retention.ms", "soon");
+    let lists = [(("t".to_owned(), FOLLOWER.replicas), ["0000:4".to_owned()].into())].into();
+    cluster.run(|controller| controller.balance(&BalancerStep::Throttle(Throttles { lists, ..Throttles::default() })));
+    assert_eq!(cluster.controller.image().configs.value(&topic, FOLLOWER.replicas), Some("0000:4"));
 }

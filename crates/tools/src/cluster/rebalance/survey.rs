@@ -150,7 +150,7 @@ impl Survey {
             let directories =
                 directories.remove(&broker.id).map(|all| all.into_iter().map(|(path, it)| directory(&cluster, path, it)).collect());
             let rack = broker.rack.clone().filter(|_| !self.ignores_racks);
-            cluster.add(broker.id, Broker { rack, is_running: !broker.is_fenced, directories });
+            cluster.add(broker.id, Broker { rack, is_running: !broker.is_fenced, is_cordoned: false, directories });
         }
         if is_due {
             self.measure(admin, &cluster).await;
