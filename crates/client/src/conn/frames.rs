@@ -52,8 +52,12 @@ pub(super) async fn read_frames(mut socket: ReadHalf, shared: Arc<Shared>) {
 
 async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect {
     let max = shared.options.max_response_bytes;
-    let (mut buffer, mut spares) = (BytesMut::new(), Spares::default());
+    let (mut buffer, mut spares, mut last_size) = (BytesMut::new(), Spares::default(), 0);
     loop {
+        // The next frame is probably like the last. With room for it, it needs one read and no copy.
+        if buffer.is_empty() && (LEAST_READ / 2..LARGE_FRAME).contains(&last_size) {
+            buffer.reserve(last_size + 2 * LEAST_READ);
+        }
         if let Err(end) = await_frame(socket, &mut buffer, &mut spares).await {
             return closed_by_peer(shared, &buffer, end);
         }
@@ -75,6 +79,7 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
             Err(end) => return closed_by_peer(shared, &buffer, end),
         };
         let correlation_id = frame.get_i32();
+        last_size = size;
         let sender = {
             let mut state = shared.state();
             state.responses += 1;
@@ -126,7 +131,10 @@ async fn read_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, size: usize, s
 async fn fill(socket: &mut ReadHalf, buffer: &mut BytesMut, wanted: usize) -> Result<(), io::Result<()>> {
     while buffer.len() < wanted {
         let missing = wanted - buffer.len();
-        buffer.reserve(missing.clamp(LEAST_READ, READ_AHEAD));
+        // To make room can copy what has arrived.
+        if buffer.is_empty() || buffer.capacity() - buffer.len() < missing {
+            buffer.reserve(missing.clamp(LEAST_READ, READ_AHEAD));
+        }
         match socket.read_buf(buffer).await {
             Ok(0) => return Err(Ok(())),
             Ok(_) => {}

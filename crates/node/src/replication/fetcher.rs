@@ -33,6 +33,7 @@ use super::tier_rebuild::{Cause, Leader, Rebuilder};
 use crate::client::conn::Connection;
 use crate::client::nodes::{NodeConnections, Purpose};
 use crate::client::troubles::Troubles;
+use crate::metadata::image::BrokerRegistration;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_request::ReplicaState;
@@ -277,6 +278,8 @@ struct Fetcher {
     inbox: Arc<Inbox>,
     copies: Copies,
     backlog: Backlog,
+    /// The connection of the last fetch, and the registration of the leader to which it was made.
+    lane: Option<(Connection, Arc<BrokerRegistration>)>,
     /// The number of requests in a row that failed as a whole.
     failures: u32,
     /// Present while the leader is of no use.
@@ -286,7 +289,7 @@ struct Fetcher {
 impl Fetcher {
     fn new((leader, number, disk): FetcherKey, context: Arc<Context>, inbox: Arc<Inbox>) -> Fetcher {
         let copies = Copies::new(leader, Arc::clone(&context.host), context.config.replica_fetch_backoff_ms);
-        Fetcher { leader, number, disk, context, inbox, copies, backlog: Backlog::default(), failures: 0, troubles: None }
+        Fetcher { leader, number, disk, context, inbox, copies, backlog: Backlog::default(), lane: None, failures: 0, troubles: None }
     }
 
     async fn run(mut self) {
@@ -302,14 +305,16 @@ impl Fetcher {
                 continue;
             }
             let request = self.request(until_retry);
+            let mut lane = self.lane.take();
             let response = tokio::select! {
                 biased;
-                response = self.send(&request) => response,
+                response = self.fetch(&mut lane, &request) => response,
                 () = self.out_of_patience(&request) => {
                     self.copies.session.begin_again();
                     continue;
                 }
             };
+            self.lane = lane;
             match response {
                 Ok(response) => self.process(response).await,
                 Err(reason) => self.pause(&reason).await,
@@ -370,8 +375,31 @@ impl Fetcher {
 
     /// Sends a request to the leader. The error is the reason for the log.
     async fn send<R: Request>(&self, request: &R) -> Result<R::Response, String> {
+        self.send_on(&self.connection().await?, request).await
+    }
+
+    async fn send_on<R: Request>(&self, connection: &Connection, request: &R) -> Result<R::Response, String> {
         let limit = Duration::from_millis(self.context.config.replica_socket_timeout_ms);
-        self.connection().await?.send_within(request, limit).await.map_err(|error| error.to_string())
+        connection.send_within(request, limit).await.map_err(|error| error.to_string())
+    }
+
+    /// As [`Fetcher::send`], but a steady fetch does not look its connection up again.
+    async fn fetch(
+        &self,
+        lane: &mut Option<(Connection, Arc<BrokerRegistration>)>,
+        request: &FetchRequest,
+    ) -> Result<FetchResponse, String> {
+        let leader = self.context.host.image().cluster.broker(self.leader).cloned();
+        if let Some((connection, known)) = lane
+            && leader.as_ref().is_some_and(|leader| Arc::ptr_eq(leader, known))
+            && !connection.is_closed()
+            && connection.in_flight() == 0
+        {
+            return self.send_on(connection, request).await;
+        }
+        let connection = self.connection().await?;
+        *lane = leader.map(|leader| (connection.clone(), leader));
+        self.send_on(&connection, request).await
     }
 
     /// Returns a connection to the leader on which no request waits. There can be one after a

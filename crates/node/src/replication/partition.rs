@@ -253,7 +253,7 @@ impl<L: ReplicaLog> Partition<L> {
         let appended = appended?;
         if has_followers {
             self.note_lag();
-            self.follower_waiters.wake_all();
+            self.follower_waiters.wake_in_turn();
         }
         if advanced || !has_followers {
             self.waiters.wake_all();

@@ -17,7 +17,7 @@ pub(crate) mod news;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
@@ -27,6 +27,30 @@ use news::Watch;
 #[derive(Debug, Default)]
 pub struct Waiter {
     notify: Notify,
+    turn: Mutex<Turn>,
+}
+
+#[derive(Debug, Default)]
+enum Turn {
+    #[default]
+    Awake,
+    Asleep,
+    /// It is being woken, and then wakes these.
+    First(Vec<Arc<Waiter>>),
+    /// Another waiter will wake it.
+    Later,
+}
+
+/// Ends a sleep, also one that is given up.
+struct Sleep<'a>(&'a Waiter);
+
+impl Drop for Sleep<'_> {
+    fn drop(&mut self) {
+        let turn = std::mem::take(&mut *self.0.turn());
+        if let Turn::First(later) = turn {
+            later.iter().for_each(|waiter| waiter.wake());
+        }
+    }
 }
 
 impl Waiter {
@@ -41,7 +65,31 @@ impl Waiter {
 
     /// Returns once one of the waiter's partitions has changed since the last return.
     pub async fn woken(&self) {
+        *self.turn() = Turn::Asleep;
+        let _sleep = Sleep(self);
         self.notify.notified().await;
+    }
+
+    fn turn(&self) -> MutexGuard<'_, Turn> {
+        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Wakes the waiter if `first` is `None` and takes its place, or else has `first` wake it.
+    fn wake_after(self: &Arc<Self>, first: &mut Option<Arc<Waiter>>) {
+        match &mut *self.turn() {
+            // It has yet to look at its partitions.
+            Turn::First(_) | Turn::Later => return,
+            Turn::Awake => return self.wake(),
+            turn if first.is_some() => *turn = Turn::Later,
+            turn => *turn = Turn::First(Vec::new()),
+        }
+        if let Some(first) = first
+            && let Turn::First(later) = &mut *first.turn()
+        {
+            return later.push(Arc::clone(self));
+        }
+        first.get_or_insert_with(|| Arc::clone(self));
+        self.wake();
     }
 }
 
@@ -76,7 +124,7 @@ impl WaiterSet {
     pub(crate) fn watch(&self, watch: Arc<Watch>, seen: u64) {
         let mut waiters = self.lock();
         if self.wake_ups() != seen {
-            return watch.fire();
+            return watch.fire().iter().for_each(|waiter| waiter.wake());
         }
         if waiters.registered.is_empty() {
             // An emptied map keeps its last node.
@@ -99,17 +147,28 @@ impl WaiterSet {
 
     /// Wakes all waiters that are registered now.
     pub fn wake_all(&self) {
+        self.wake_each(|waiter| waiter.wake());
+    }
+
+    /// Wakes one waiter, which wakes the others when it runs. This is for the few followers of a partition.
+    ///
+    /// Tokio runs one woken task next on the same thread, but wakes another thread for a second. That costs
+    /// more than a response, and would send it before the rest of a produce request is appended.
+    pub(crate) fn wake_in_turn(&self) {
+        let mut first = None;
+        self.wake_each(|waiter| waiter.wake_after(&mut first));
+    }
+
+    fn wake_each(&self, mut wake: impl FnMut(&Arc<Waiter>)) {
         self.wake_ups.fetch_add(1, Ordering::AcqRel);
         let mut waiters = self.lock();
-        for waiter in waiters.registered.values() {
-            waiter.wake();
-        }
+        waiters.registered.values().for_each(&mut wake);
         while let Some(watch) = waiters.watches.pop() {
-            watch.fire();
+            watch.fire().iter().for_each(&mut wake);
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Waiters> {
+    fn lock(&self) -> MutexGuard<'_, Waiters> {
         self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -138,6 +197,23 @@ mod tests {
         let _registration = set.register(&waiter);
         set.wake_all();
         waiter.woken().await;
+    }
+
+    #[test]
+    fn waiters_that_wake_in_turn_all_wake_even_if_the_first_gives_up() {
+        for gives_up in [false, true] {
+            let (set, waiters) = (Arc::new(WaiterSet::default()), [(); 3].map(|()| Waiter::new()));
+            let _registrations = waiters.each_ref().map(|waiter| set.register(waiter));
+            let context = &mut std::task::Context::from_waker(std::task::Waker::noop());
+            let [mut first, mut second] = [0, 1].map(|at| Box::pin(waiters[at].woken()));
+            assert!(first.as_mut().poll(context).is_pending() && second.as_mut().poll(context).is_pending());
+            (0..2).for_each(|_| set.wake_in_turn());
+            assert!(second.as_mut().poll(context).is_pending(), "it waits for its turn");
+            assert!(gives_up || first.as_mut().poll(context).is_ready());
+            drop(first);
+            assert!(second.as_mut().poll(context).is_ready());
+            assert!(Box::pin(waiters[2].woken()).as_mut().poll(context).is_ready(), "it did not sleep yet");
+        }
     }
 
     #[test]

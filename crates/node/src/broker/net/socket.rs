@@ -29,8 +29,10 @@ use crate::protocol::frame::Frame;
 use crate::security::transport::Transport;
 
 /// The number of bytes of a request that are read before it gets memory of its own. Most requests
-/// are smaller than this.
-const FIRST_READ_BYTES: usize = 4 * 1024;
+/// are smaller than this, also one with a producer's default batch.
+const FIRST_READ_BYTES: usize = 20 * 1024;
+/// The same if requests have a limit for their memory, which does not count these bytes.
+const UNRESERVED_BYTES: usize = 4 * 1024;
 /// The buffer for a request first grows to this many bytes, and later to at most twice the bytes
 /// that have arrived.
 const READ_AHEAD_BYTES: usize = 256 * 1024;
@@ -155,10 +157,11 @@ impl Socket {
 
     /// Reads into the thread's buffer and copies what arrived.
     async fn read_first(&mut self) -> Result<usize, ReadError> {
-        let Socket { stream, buffer, idle, alarm, .. } = self;
+        let Socket { stream, buffer, idle, alarm, memory, .. } = self;
+        let room = if memory.is_some() { UNRESERVED_BYTES } else { FIRST_READ_BYTES };
         let read = std::future::poll_fn(|context| {
             FIRST_READ.with_borrow_mut(|first| {
-                let mut first = ReadBuf::new(first);
+                let mut first = ReadBuf::new(&mut first[..room]);
                 ready!(Pin::new(&mut *stream).poll_read(context, &mut first))?;
                 buffer.extend_from_slice(first.filled());
                 Ok(first.filled().len()).into()

@@ -92,13 +92,12 @@ impl Watch {
         of_session.min(self.ended_ms.load(Ordering::Acquire))
     }
 
-    /// Ends the watch and tells the session, unless it has ended before.
-    pub(super) fn fire(&self) {
-        if self.end() {
-            let mut inbox = self.news.inbox();
-            inbox.places.push(self.place);
-            inbox.waiter.iter().for_each(|waiter| waiter.wake());
-        }
+    /// Ends the watch and tells the session, unless it has ended before. Returns the waiter to wake.
+    #[must_use]
+    pub(super) fn fire(&self) -> Option<Arc<Waiter>> {
+        let mut inbox = self.end().then(|| self.news.inbox())?;
+        inbox.places.push(self.place);
+        inbox.waiter.clone()
     }
 
     /// Returns whether the watch was open.
