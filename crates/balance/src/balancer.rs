@@ -330,6 +330,9 @@ impl Balancer {
                     if let Some(cause) = cause.filter(|_| may_act && moving::may_cancel(cluster, partition)) {
                         it.cancelled = Some(cause);
                         round.cancel.push(name.clone());
+                    } else if partition.target.is_none() {
+                        // A move between directories is not cancelled, but ends sooner without its throttle.
+                        ended = self.gives_way(now, cluster, at, &it.one, false);
                     }
                     it.copied = moving::copied(cluster, at, &it.one);
                     let lag = it.copied.iter().fold(0, |lag: u64, copied| lag.saturating_add(partition.size.saturating_sub(*copied)));

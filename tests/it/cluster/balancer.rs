@@ -1,6 +1,9 @@
 //! The balancer of the active controller. The crate `balance` tests the plans and the guards against a
 //! model, and the controller's tests what a step may overwrite.
 
+use std::collections::BTreeSet;
+
+use ottla::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -120,29 +123,43 @@ fn a_setting_that_could_not_be_followed_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_of_a_record() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::planned();
+    // After the crash its high watermarks say nothing.
+    let mut properties = std::fs::File::options().append(true).open(&cluster.nodes[2].properties).expect("opened");
+    std::io::Write::write_all(&mut properties, b"replica.high.watermark.checkpoint.interval.ms=3600000\n").expect("written");
+    (1..=3).for_each(|id| cluster.format(id));
+    cluster.start_nodes(&[1, 2, 3]);
     create(&cluster, "healed", "3:1");
     create(&cluster, "lost", "3:2");
+    create(&cluster, "trimmed", "3:2");
     fill(&cluster, "healed", 1).await;
-    // Broker 3 becomes the only one with the records of `lost`.
-    done(&cluster, "kafka-configs --alter --topic lost --add-config min.insync.replicas=1,unclean.leader.election.enable=true");
     cluster.take(2).kill();
-    eventually(&cluster, "kafka-topics --describe --topic lost", |said| said.contains("Isr: 3\t"));
-    fill(&cluster, "lost", 1).await;
-    assert_eq!(cluster.take(3).terminate(), Some(0));
+    // Broker 3 becomes the only one with these records.
+    for topic in ["lost", "trimmed"] {
+        done(
+            &cluster,
+            &format!("kafka-configs --alter --topic {topic} --add-config min.insync.replicas=1,unclean.leader.election.enable=true"),
+        );
+        eventually(&cluster, &format!("kafka-topics --describe --topic {topic}"), |said| said.contains("Isr: 3\t"));
+        fill(&cluster, topic, 1).await;
+    }
+    cluster.take(3).kill();
     cluster.start_nodes(&[2]);
     set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
-    for topic in ["healed", "lost"] {
+    for topic in ["healed", "lost", "trimmed"] {
         eventually(&cluster, &format!("kafka-topics --describe --topic {topic}"), |said| {
             said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t")
         });
     }
+    fill(&cluster, "trimmed", 1).await;
+    let deleted = cluster.admin().await.delete_records(&[(TopicPartition::new("trimmed", 0), 6)].into()).await;
+    assert!(deleted.values().all(Result::is_ok), "{deleted:?}");
     cluster.start_nodes(&[3]);
     let strays = || {
         let names = std::fs::read_dir(cluster.dir.path().join("data-3")).expect("listed").flatten().map(|it| it.file_name());
         let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with("-stray"));
-        names.map(|name| name.split('-').next().unwrap_or_default().to_owned()).collect::<Vec<_>>()
+        names.map(|name| name.split('-').next().unwrap_or_default().to_owned()).collect::<BTreeSet<_>>()
     };
-    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 2.86 MiB of former replicas")));
-    assert_eq!(strays(), ["lost"]);
+    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 5.72 MiB of former replicas")));
+    crate::broker::hung_disks::wait_until("only the last copies are left", || strays() == ["lost", "trimmed"].map(str::to_owned).into());
 }

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use super::poll::{Answer, Directory, Order, Poll, Replica, Report};
+use crate::broker::config::balancer::forbids_moves;
 use crate::broker::context::Broker;
 use crate::broker::controller_link::link::QuorumLeader;
 use crate::broker::handlers::{alter_replica_log_dirs, describe_log_dirs};
@@ -31,7 +32,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let delete_strays = async {
         loop {
             strays_are_due.notified().await;
-            broker.replicas.delete_replaced_strays().await;
+            broker.replicas.delete_replaced_strays(|| !forbids_moves(&broker.image())).await;
         }
     };
     tokio::select! {
@@ -93,11 +94,11 @@ fn carry_out(broker: &Broker, order: Order) -> Report {
         error_codes,
         min_isr: broker.config().min_insync_replicas,
         has_directory_rate: broker.dynamic_config.static_config().originals().contains_key(DIRECTORY.rate),
-        directories: directories(broker),
+        directories: directories(broker, order.deletes_strays),
     }
 }
 
-fn directories(broker: &Broker) -> Vec<Directory> {
+fn directories(broker: &Broker, deletes_strays: bool) -> Vec<Directory> {
     let log_dirs = broker.replicas.log_dirs();
     let all = log_dirs.directories();
     let hangs = |dir: &LogDir| dir.online && log_dirs.health(&dir.path).is_some_and(|health| health.stall() != Stall::None);
@@ -115,7 +116,7 @@ fn directories(broker: &Broker) -> Vec<Directory> {
         let (total_bytes, usable_bytes) = dir.online.then(|| fs::space(&dir.path).ok()).flatten().unwrap_or_default();
         let (path, topics) =
             (describe_log_dirs::absolute(&dir.path), topics.into_iter().map(|(topic, it)| (topic.to_owned(), it)).collect());
-        let stray_bytes = if dir.online { broker.replicas.stray_bytes(&dir.path) } else { 0 };
+        let stray_bytes = if dir.online { broker.replicas.stray_bytes(&dir.path, deletes_strays) } else { 0 };
         Directory { path, total_bytes, usable_bytes, stray_bytes, is_offline: !dir.online, is_cordoned: dir.cordoned, topics }
     };
     all.iter().map(describe).collect()

@@ -9,7 +9,7 @@ use ottla_balance::{DiskLimit, Mode, Rules, Timers};
 
 use crate::common::pattern::Pattern;
 use crate::common::suggest;
-use crate::controller::balancer::StoredSettings;
+use crate::controller::balancer::{StoredSettings, stored_settings};
 pub(super) use crate::controller::config_names::BALANCER_CONFIGS as NAMES;
 use crate::metadata::config::ConfigError;
 use crate::metadata::image::{ConfigResource, MetadataImage};
@@ -76,6 +76,13 @@ impl BalancerConfig {
     pub(crate) fn excludes(&self, topic: &str) -> bool {
         self.excluded.as_ref().is_some_and(|pattern| pattern.is_match(topic).unwrap_or(true))
     }
+}
+
+/// Returns whether the stored settings keep the balancer from acting, whatever a controller's file says.
+pub(crate) fn forbids_moves(image: &MetadataImage) -> bool {
+    let [mode, ..] = NAMES;
+    let file = Properties::from([(mode.to_owned(), Mode::Heal.name().to_owned())]);
+    !BalancerConfig::in_effect(&file, &stored_settings(image)).is_ok_and(|config| config.rules.acts())
 }
 
 /// Returns a note on each stored config that was probably meant for the balancer. A cluster takes any
