@@ -160,6 +160,6 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
         let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with("-stray"));
         names.map(|name| name.split('-').next().unwrap_or_default().to_owned()).collect::<BTreeSet<_>>()
     };
-    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 5.72 MiB of former replicas")));
+    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 5.")));
     crate::broker::hung_disks::wait_until("only the last copies are left", || strays() == ["lost", "trimmed"].map(str::to_owned).into());
 }

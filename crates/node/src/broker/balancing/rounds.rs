@@ -26,12 +26,13 @@ use crate::controller::balancer::{BalancerOutcome, BalancerStep, Reassignment, S
 use crate::metadata::image::{BrokerRegistration, MetadataImage};
 use crate::protocol::error_code::ErrorCode;
 
-/// The time after a round that has changed something. A change of leaders ends in the next round.
+/// The time after a round that has begun moves. A change of leaders ends in the next round.
 const SHORT_PAUSE: Duration = Duration::from_millis(200);
 /// The least pause for each partition while some move, and while none do. So a large cluster is asked
 /// less often.
 const BUSY_PAUSE_EACH: Duration = Duration::from_micros(20);
 const IDLE_PAUSE_EACH: Duration = Duration::from_millis(1);
+/// Smaller strays get no note.
 const NOTEWORTHY_BYTES: u64 = 1 << 20;
 /// A round that takes longer is shown as stalled.
 const OVERDUE: Duration = Duration::from_secs(60);

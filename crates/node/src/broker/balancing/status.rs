@@ -111,7 +111,8 @@ impl Shown {
         } else if self.overdue_at_ms.is_some_and(|at_ms| now_ms > at_ms) {
             return ("stalled", "is overdue with its round".to_owned(), advice("see 'ottla health' and the controller's log"));
         }
-        let Some(sight) = &self.sight else { return ("starting", "has not seen the cluster yet".to_owned(), None) };
+        let none = Sight::default();
+        let sight = self.sight.as_ref().unwrap_or(&none);
         let planned = format!("{} with {} to copy", counted(sight.planned_moves), HumanBytes(sight.planned_bytes));
         let under_way =
             if sight.moving.is_empty() { String::new() } else { format!(", and has {} under way", counted(sight.moving.len())) };
@@ -122,6 +123,8 @@ impl Shown {
             ("off", format!("is off{under_way}"), None)
         } else if rules.is_paused {
             ("paused", format!("is paused{under_way}"), advice("'ottla cluster balancer resume' lets it go on"))
+        } else if self.sight.is_none() {
+            ("starting", "has not seen the cluster yet".to_owned(), None)
         } else if rules.mode == Mode::Advise && sight.planned_moves > 0 {
             ("advising", format!("advises {planned}{under_way}"), advice(TO_ACT))
         } else if !sight.moving.is_empty() {

@@ -30,7 +30,10 @@ impl Cluster {
 
     fn force_isr(&mut self, isr: &[i32]) {
         let topic_id = self.controller.image().topics.topic("t").expect("a topic").id;
-        self.apply(&[VersionedRecord::new(PartitionChangeRecord { topic_id, isr: Some(isr.to_vec()), ..Default::default() }, 2)]);
+        self.apply(&[VersionedRecord::new(
+            PartitionChangeRecord { topic_id, partition_id: 0, isr: Some(isr.to_vec()), ..Default::default() },
+            2,
+        )]);
     }
 }
 

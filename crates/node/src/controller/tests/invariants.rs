@@ -81,7 +81,7 @@ fn error_codes(response: &OperationResponse) -> Vec<i16> {
         }
         Response::EndSession(code) => vec![code.code()],
         Response::IncrementalAlterConfigs(response) => response.responses.iter().map(|it| it.error_code).collect(),
-        Response::Periodic(_) | Response::SweepTokens(_) => vec![0],
+        Response::Balance(_) | Response::Periodic(_) | Response::SweepTokens(_) => vec![0],
         Response::UnregisterBroker(response) => vec![response.error_code],
         Response::UnregisterController(response) => vec![response.error_code],
         Response::UpdateFeatures(response) => vec![response.error_code],
