@@ -141,6 +141,6 @@ fn a_few_large_records_obey_the_limit_for_moves() {
         response.results.iter().filter(|dir| dir.log_dir == *to).flat_map(|dir| &dir.topics).any(|it| it.partitions[0].partition_size > 0)
     });
     // The controller answers in order, so it would have heard of the new directory by now.
-    ["u", "v", "w"].into_iter().for_each(|topic| _ = connection.create_topic(topic, 1));
+    ["u", "v", "w"].into_iter().for_each(|topic| connection.create_topic(topic, 1));
     assert!(placed(&mut connection).contains(&(to.clone(), 0, true)));
 }

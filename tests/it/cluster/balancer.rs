@@ -30,6 +30,11 @@ fn set(cluster: &Cluster, configs: &str) {
     done(cluster, &format!("{SET} {configs}"));
 }
 
+fn add_property(cluster: &Cluster, id: usize, line: &str) {
+    let file = &cluster.nodes[id - 1].properties;
+    std::fs::write(file, format!("{}{line}\n", std::fs::read_to_string(file).expect("read"))).expect("written");
+}
+
 fn await_no_throttles(cluster: &Cluster, topic: &str) {
     eventually(cluster, &format!("kafka-configs --describe --topic {topic}"), |said| !said.is_empty() && throttles(said).is_empty());
 }
@@ -64,11 +69,15 @@ fn it_only_advises_until_it_may_heal_and_a_pause_holds_it_back() {
 async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttles() {
     let mut cluster = Cluster::planned();
     let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
+    // A throttle lets one fetch pass every ten seconds, so with one batch in each the copies take minutes.
+    add_property(&cluster, 3, "replica.fetch.max.bytes=1024");
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
     create(&cluster, "large", "1:2,1:2,1:2");
     create(&cluster, "pinned", "1:2,1:2,1:2");
-    fill(&cluster, "large", 3).await;
+    for _ in 0..4 {
+        fill(&cluster, "large", 3).await;
+    }
     done(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
     done(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
     set(&cluster, "balancer.mode=balance,balancer.skew.ms=1000,balancer.throttle.bytes.per.second=1024,balancer.exclude.topics=[x,pin.*]");
@@ -80,14 +89,13 @@ async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttl
     crate::broker::hung_disks::wait_until("a controller has the move in its metrics", || {
         endpoints.iter().any(|it| get(it, "GET /metrics").1.contains("ottla_balancer_move_bytes{topic=\"large\""))
     });
-    eventually(&cluster, "ottla health --can-stop 3 --output json", |said| said.contains("it takes part in "));
 
     let id = moving["controllerId"].as_i64().expect("an id");
     cluster.take(id as i32).kill();
     cluster.start_nodes(&[id as u16]);
     set(&cluster, "balancer.throttle.bytes.per.second=1000000000");
     eventually(&cluster, "ottla cluster rebalance --dry-run --output json", |said| {
-        serde_json::from_str::<Value>(said).is_ok_and(|it| it["plan"]["brokers"][2]["before"]["bytes"].as_u64() > Some(5_000_000))
+        serde_json::from_str::<Value>(said).is_ok_and(|it| it["plan"]["brokers"][2]["before"]["bytes"].as_u64() > Some(20_000_000))
     });
     eventually(&cluster, "kafka-configs --describe --topic large", |said| {
         throttles(said) == ["follower.replication.throttled.replicas=0:9"]
@@ -125,8 +133,7 @@ fn a_setting_that_could_not_be_followed_is_refused() {
 async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_of_a_record() {
     let mut cluster = Cluster::planned();
     // After the crash its high watermarks say nothing.
-    let mut properties = std::fs::File::options().append(true).open(&cluster.nodes[2].properties).expect("opened");
-    std::io::Write::write_all(&mut properties, b"replica.high.watermark.checkpoint.interval.ms=3600000\n").expect("written");
+    add_property(&cluster, 3, "replica.high.watermark.checkpoint.interval.ms=3600000");
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
     create(&cluster, "healed", "3:1");

@@ -344,3 +344,12 @@ fn bytes_and_directories_are_skewed_only_if_a_move_would_help() {
     facts.brokers.insert(1, with_disks(Ok(vec![holding(0, 0..6), holding(1, 0..0)])));
     assert_eq!(messages(&judge::cluster(&facts)), ["1 broker with a directory that fills beside an emptier one: 1"]);
 }
+
+#[test]
+fn a_stop_counts_the_moves_of_its_node() {
+    let mut facts = healthy();
+    facts.topics = vec![topic("t", &[(ALL, &[1, 2]), (&[1, 2], &[1, 2])])];
+    facts.adding = Ok(Adding::from([("t".to_owned(), BTreeMap::from([(0, vec![3])]))]));
+    let report = can_stop::judge(&facts, 3);
+    assert!(report.status() == Status::Ok && report.checks[1].summary.contains("it takes part in 1 move,"));
+}
