@@ -2,6 +2,7 @@
 //! model, and the controller's tests what a step may overwrite.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use ottla::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
@@ -37,6 +38,15 @@ fn add_property(cluster: &Cluster, id: usize, line: &str) {
 
 fn await_no_throttles(cluster: &Cluster, topic: &str) {
     eventually(cluster, &format!("kafka-configs --describe --topic {topic}"), |said| !said.is_empty() && throttles(said).is_empty());
+}
+
+fn change_first_record(segment: &Path) {
+    let mut bytes = std::fs::read(segment).expect("read");
+    let end = 12 + u32::from_be_bytes(bytes[8..12].try_into().expect("four bytes")) as usize;
+    bytes[end - 10] = b'y';
+    let crc = crc32c::crc32c(&bytes[21..end]);
+    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+    std::fs::write(segment, bytes).expect("written");
 }
 
 #[test]
@@ -139,7 +149,9 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
     create(&cluster, "healed", "3:1");
     create(&cluster, "lost", "3:2");
     create(&cluster, "trimmed", "3:2");
+    create(&cluster, "differs", "3:1");
     fill(&cluster, "healed", 1).await;
+    fill(&cluster, "differs", 1).await;
     cluster.take(2).kill();
     // Broker 3 becomes the only one with these records.
     for topic in ["lost", "trimmed"] {
@@ -151,9 +163,11 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
         fill(&cluster, topic, 1).await;
     }
     cluster.take(3).kill();
+    // The epochs and the last record stay the leader's, as they do after a hole or a compaction.
+    change_first_record(&cluster.dir.path().join("data-3/differs-0/00000000000000000000.log"));
     cluster.start_nodes(&[2]);
     set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
-    for topic in ["healed", "lost", "trimmed"] {
+    for topic in ["differs", "healed", "lost", "trimmed"] {
         eventually(&cluster, &format!("kafka-topics --describe --topic {topic}"), |said| {
             said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t")
         });
@@ -167,6 +181,8 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
         let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with("-stray"));
         names.map(|name| name.split('-').next().unwrap_or_default().to_owned()).collect::<BTreeSet<_>>()
     };
-    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 5.")));
-    crate::broker::hung_disks::wait_until("only the last copies are left", || strays() == ["lost", "trimmed"].map(str::to_owned).into());
+    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 8.")));
+    crate::broker::hung_disks::wait_until("only the last copies are left", || {
+        strays() == ["differs", "lost", "trimmed"].map(str::to_owned).into()
+    });
 }

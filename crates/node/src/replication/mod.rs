@@ -37,6 +37,7 @@ pub mod replica_log;
 pub mod replicas;
 #[cfg(test)]
 mod sim;
+mod stray_comparison;
 pub mod throttle;
 pub(crate) mod tier;
 mod tier_rebuild;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use ottla_balance::marks::DIRECTORY;
 use ottla_log::internal::Stall;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::poll::{Answer, Directory, Order, Poll, Replica, Report};
-use crate::broker::config::balancer::forbids_moves;
+use crate::broker::config::balancer::permitted_rate;
 use crate::broker::context::Broker;
 use crate::broker::controller_link::link::QuorumLeader;
 use crate::broker::handlers::{alter_replica_log_dirs, describe_log_dirs};
@@ -27,35 +27,34 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped, or the quorum has ended.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let strays_are_due = Notify::new();
+    let (deletes_strays, mut last_order) = watch::channel(false);
     // This asks other brokers and deletes files, for which no report may wait.
     let delete_strays = async {
-        loop {
-            strays_are_due.notified().await;
-            broker.replicas.delete_replaced_strays(|| !forbids_moves(&broker.image())).await;
+        while last_order.changed().await.is_ok() {
+            broker.replicas.delete_replaced_strays(|| permitted_rate(&broker.image()).filter(|_| *last_order.borrow())).await;
         }
     };
     tokio::select! {
         biased;
-        () = follow_leader(&broker, &strays_are_due) => {}
+        () = follow_leader(&broker, &deletes_strays) => {}
         () = delete_strays => {}
     }
 }
 
-async fn follow_leader(broker: &Arc<Broker>, strays_are_due: &Notify) {
+async fn follow_leader(broker: &Arc<Broker>, deletes_strays: &watch::Sender<bool>) {
     let mut leader = broker.controller.leader();
     loop {
         let known = leader.borrow_and_update().clone();
         tokio::select! {
             biased;
             has_ended = async { leader.wait_for(|now| *now != known).await.is_err() } => if has_ended { return },
-            () = serve(broker, &known, strays_are_due) => {}
+            () = serve(broker, &known, deletes_strays) => {}
         }
     }
 }
 
 /// Serves one leader of the quorum, and never returns.
-async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, strays_are_due: &Notify) {
+async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &watch::Sender<bool>) {
     let mut report = None;
     loop {
         let poll = Poll { broker_id: broker.node_id(), broker_epoch: broker.controller.broker_epoch(), report: report.take() };
@@ -70,9 +69,7 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, strays_are_due: &Not
         match answer {
             Ok(None) => {}
             Ok(Some(order)) => {
-                if order.deletes_strays {
-                    strays_are_due.notify_one();
-                }
+                deletes_strays.send_replace(order.deletes_strays);
                 let broker = Arc::clone(broker);
                 report = spawn_blocking(move || carry_out(&broker, order)).await.ok();
             }

@@ -78,11 +78,15 @@ impl BalancerConfig {
     }
 }
 
-/// Returns whether the stored settings keep the balancer from acting, whatever a controller's file says.
-pub(crate) fn forbids_moves(image: &MetadataImage) -> bool {
+/// Returns the stored rate or the default, unless the stored settings keep the balancer from acting,
+/// whatever a controller's file says.
+pub(crate) fn permitted_rate(image: &MetadataImage) -> Option<u64> {
     let [mode, ..] = NAMES;
     let file = Properties::from([(mode.to_owned(), Mode::Heal.name().to_owned())]);
-    !BalancerConfig::in_effect(&file, &stored_settings(image)).is_ok_and(|config| config.rules.acts())
+    BalancerConfig::in_effect(&file, &stored_settings(image))
+        .ok()
+        .filter(|config| config.rules.acts())
+        .map(|config| config.bytes_per_second)
 }
 
 /// Returns a note on each stored config that was probably meant for the balancer. A cluster takes any

@@ -1,9 +1,12 @@
-//! Asks where the log of another replica starts and ends, and whether it needs the store.
+//! Asks another replica for records, for where its log starts and ends, and whether it needs the store.
 
 use std::time::Duration;
 
 use super::Replicas;
 use crate::common::topic_partition::TopicPartition;
+use crate::common::uuid::Uuid;
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use crate::replication::leader_session::DEBUGGING_REPLICA;
 use crate::replication::peer_offsets::{PeerOffsets, list_offset};
 use crate::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
@@ -11,6 +14,19 @@ use crate::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_T
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Replicas {
+    /// Returns a fetch that leaders and followers both serve, and that does not count for the ISR.
+    pub(crate) fn debugging_fetch(&self, topic_id: Uuid, partition: i32, fetch_offset: i64, max_bytes: i32) -> FetchRequest {
+        let partition = FetchPartition { partition, fetch_offset, partition_max_bytes: max_bytes, ..Default::default() };
+        // The epoch tells ottla that a broker asks, whose right to copy is enough.
+        let replica_epoch = self.host.broker_epoch();
+        FetchRequest {
+            replica_state: ReplicaState { replica_id: DEBUGGING_REPLICA, replica_epoch, ..Default::default() },
+            max_bytes,
+            topics: vec![FetchTopic { topic_id, partitions: vec![partition], ..Default::default() }],
+            ..Default::default()
+        }
+    }
+
     /// Asks a leader or a follower. The error names the broker.
     pub(crate) async fn offsets_on(&self, broker_id: i32, name: &TopicPartition) -> Result<PeerOffsets, String> {
         let asked = async {

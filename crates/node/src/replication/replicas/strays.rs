@@ -3,21 +3,26 @@
 //! filled again, so the balancer has them deleted.
 //!
 //! Invariant: a stray is deleted only if this process has set it aside, all replicas of its partition are
-//! in sync, and their leader's log continues the stray's last record. An unclean election may have lost
-//! records, and after a crash the high watermark is too old to say which were acknowledged.
+//! in sync, and their leader has shown each of its batches from the leader's log start on, among them the
+//! last. After a crash the high watermark is too old to say which records were acknowledged.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::Replicas;
+use crate::client::conn::Connection;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::image::MetadataImage;
+use crate::protocol::error_code::ErrorCode;
 use crate::replication::peer_offsets::{end_of_epoch, list_offset};
+use crate::replication::stray_comparison::{PIECE_BYTES, Place, count_same, read_piece};
 use crate::storage::fs;
 use crate::storage::log::EARLIEST_TIMESTAMP;
 
@@ -30,6 +35,8 @@ struct Replaced {
     topic_id: Uuid,
     /// The epoch of the last record and the offset after it, if there is one.
     last: Option<(Option<i32>, i64)>,
+    /// The leader has the batches before this place.
+    compared: Place,
 }
 
 #[derive(Default)]
@@ -50,6 +57,10 @@ fn is_stray(path: &Path) -> bool {
     path.to_string_lossy().ends_with(SUFFIX)
 }
 
+async fn in_time<T, E>(asked: impl Future<Output = Result<T, E>>) -> Option<T> {
+    timeout(PATIENCE, asked).await.ok()?.ok()
+}
+
 /// Gives a stray the name of a deleted partition first, so that a start finishes the work after a crash.
 fn delete(path: &Path) -> Result<(), String> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -68,7 +79,9 @@ impl Replicas {
         for log in self.log_dirs.logs().into_iter().filter(|log| expected(log.topic_partition()).is_none()) {
             let end = log.log_end_offset();
             let last = (end > log.log_start_offset()).then(|| (log.epoch_of(end - 1), end));
-            replaced.extend(log.topic_id().map(|topic_id| (Replaced { name: log.topic_partition().clone(), topic_id, last }, log)));
+            replaced.extend(
+                log.topic_id().map(|topic_id| (Replaced { name: log.topic_partition().clone(), topic_id, last, compared: (0, 0) }, log)),
+            );
         }
         self.log_dirs.settle(&expected);
         *self.strays.replaced() = replaced.into_iter().map(|(it, log)| (log.dir(), it)).filter(|(path, _)| is_stray(path)).collect();
@@ -88,19 +101,19 @@ impl Replicas {
         bytes
     }
 
-    /// Deletes the strays whose records the cluster has, while that `is_allowed`. The next call looks at the
-    /// doubtful ones again.
-    pub(crate) async fn delete_replaced_strays(&self, is_allowed: impl Fn() -> bool) {
+    /// Deletes the strays whose records the cluster has. `rate` returns how many bytes a second that may
+    /// fetch, or `None` to stop it. The next call goes on with the doubtful ones.
+    pub(crate) async fn delete_replaced_strays(&self, rate: impl Fn() -> Option<u64>) {
         let all = self.strays.replaced().clone();
-        for (path, stray) in all {
-            let Ok(Some(verdict)) = tokio::time::timeout(PATIENCE, self.judge(&stray)).await else { continue };
-            if !is_allowed() {
-                return;
-            }
+        for (path, mut stray) in all {
+            let Some(verdict) = self.judge(&path, &mut stray, &rate).await.filter(|_| rate().is_some()) else {
+                self.strays.replaced().insert(path, stray);
+                continue;
+            };
             let (shown, doomed) = (path.display(), path.clone());
             match verdict {
                 Err(reason) => warn!("{shown} stays, because {reason}"),
-                Ok(()) => match tokio::task::spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
+                Ok(()) => match spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
                     Ok(()) => info!("deleted {shown}, because other brokers have replaced this replica (balancer.mode)"),
                     Err(error) => warn!("{shown} cannot be deleted: {error}"),
                 },
@@ -110,29 +123,66 @@ impl Replicas {
     }
 
     /// Returns why a stray must stay, or `None` if that cannot be known yet.
-    async fn judge(&self, stray: &Replaced) -> Option<Result<(), &'static str>> {
-        let image = self.image();
-        let Some(partition) = image.topics.topic_by_id(stray.topic_id).and_then(|topic| topic.partition(stray.name.partition)) else {
-            return Some(Err("the cluster no longer has its topic"));
-        };
+    async fn judge(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Option<Result<(), String>> {
+        rate()?;
+        let partition = self.image().topics.topic_by_id(stray.topic_id).and_then(|topic| topic.partition(stray.name.partition)).cloned();
+        let Some(partition) = partition else { return Some(Err("the cluster no longer has its topic".to_owned())) };
         if !partition.has_leader() || partition.isr.len() < partition.replicas.len() {
             return None;
         }
         let (epoch, end) = match stray.last {
             None => return Some(Ok(())),
-            Some((None, _)) => return Some(Err("its records have no leader epoch by which to compare them")),
+            Some((None, _)) => return Some(Err("its records have no leader epoch by which to compare them".to_owned())),
             Some((Some(epoch), end)) => (epoch, end),
         };
-        let (connection, own_id) = (self.fetchers()?.spare_connection(partition.leader).await.ok()?, self.host.broker_id);
-        let found = end_of_epoch(&connection, &stray.name, (own_id, partition.leader_epoch), epoch).await.ok()?;
-        // A leader claims any epoch from before its log's start, so that is asked second.
-        let (_, start) = list_offset(&connection, &stray.name, own_id, partition.leader_epoch, EARLIEST_TIMESTAMP).await.ok()?;
-        Some(if found.0 != epoch || found.1 < end {
-            Err("the leader lacks its last records, which were either never acknowledged or lost in an unclean election")
-        } else if start >= end {
-            Err("the leader's log begins after its last record, so the two cannot be compared")
-        } else {
-            Ok(())
-        })
+        let (connection, own_id) = (in_time(self.fetchers()?.spare_connection(partition.leader)).await?, self.host.broker_id);
+        // Most strays that must stay are found here, without a fetch.
+        let found = in_time(end_of_epoch(&connection, &stray.name, (own_id, partition.leader_epoch), epoch)).await?;
+        let (_, start) = in_time(list_offset(&connection, &stray.name, own_id, partition.leader_epoch, EARLIEST_TIMESTAMP)).await?;
+        if found.0 != epoch || found.1 < end {
+            return Some(Err(
+                "the leader lacks its last records, which were either never acknowledged or lost in an unclean election".into()
+            ));
+        }
+        if start >= end {
+            return Some(Err("the leader's log begins after its last record, so the two cannot be compared".to_owned()));
+        }
+        self.compare(path, stray, (&connection, start), rate).await
+    }
+
+    /// Goes on comparing a stray with the leader's log, which begins at `start`.
+    async fn compare(
+        &self,
+        path: &Path,
+        stray: &mut Replaced,
+        (leader, start): (&Connection, i64),
+        rate: &impl Fn() -> Option<u64>,
+    ) -> Option<Result<(), String>> {
+        loop {
+            let (dir, place) = (path.to_owned(), stray.compared);
+            let (headers, next) = match spawn_blocking(move || read_piece(&dir, place)).await.ok()? {
+                Ok(Some(piece)) => piece,
+                Ok(None) => return Some(Ok(())),
+                Err(error) => return Some(Err(format!("it cannot be read: {error}"))),
+            };
+            let mut own = &headers[headers.partition_point(|header| header.next_offset() <= start)..];
+            while let Some(first) = own.first() {
+                let bytes_per_second = rate()?;
+                let request = self.debugging_fetch(stray.topic_id, stray.name.partition, first.base_offset.max(start), PIECE_BYTES);
+                let data = in_time(leader.send(&request)).await?.responses.into_iter().flat_map(|topic| topic.partitions).next()?;
+                let records = match ErrorCode::from_code(data.error_code) {
+                    ErrorCode::None => data.records?.as_bytes()?.clone(),
+                    error if error.is_retriable() || error == ErrorCode::OffsetOutOfRange => return None,
+                    error => return Some(Err(format!("the leader answers {} for offset {}", error.name(), first.base_offset))),
+                };
+                sleep(Duration::from_secs_f64(records.len() as f64 / bytes_per_second as f64)).await;
+                match count_same(own, &records) {
+                    Ok(0) => return None,
+                    Ok(same) => own = &own[same..],
+                    Err(offset) => return Some(Err(format!("the leader lacks its batch at offset {offset}, or has compacted it"))),
+                }
+            }
+            stray.compared = next;
+        }
     }
 }

@@ -11,9 +11,6 @@ use tokio::runtime::Handle;
 use crate::broker::context::Broker;
 use crate::broker::tasks::is_stopping;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use crate::replication::leader_session::DEBUGGING_REPLICA;
 use crate::replication::partition::Partition;
 use crate::replication::peer_offsets::PeerOffsets;
 
@@ -72,19 +69,6 @@ impl<'a> Peer<'a> {
             }
         })
     }
-
-    fn request(&self, fetch_offset: i64) -> FetchRequest {
-        let (name, topic_id) = (self.partition.topic_partition(), self.partition.topic_id());
-        let partition = FetchPartition { partition: name.partition, fetch_offset, partition_max_bytes: FETCH_BYTES, ..Default::default() };
-        // The epoch tells ottla that a broker asks, whose right to copy is enough.
-        let replica_epoch = self.broker.replicas.host().broker_epoch();
-        FetchRequest {
-            replica_state: ReplicaState { replica_id: DEBUGGING_REPLICA, replica_epoch, ..Default::default() },
-            max_bytes: FETCH_BYTES,
-            topics: vec![FetchTopic { topic_id, partitions: vec![partition], ..Default::default() }],
-            ..Default::default()
-        }
-    }
 }
 
 impl std::fmt::Display for Peer<'_> {
@@ -98,7 +82,12 @@ impl Source for Peer<'_> {
         self.last_answer.set(None);
         let is_running = self.broker.image().cluster.broker(self.id).is_some_and(|broker| !broker.fenced);
         let fetchers = self.broker.replicas.fetchers().filter(|_| is_running).ok_or("is down")?;
-        let request = self.request(offset);
+        let request = self.broker.replicas.debugging_fetch(
+            self.partition.topic_id(),
+            self.partition.topic_partition().partition,
+            offset,
+            FETCH_BYTES,
+        );
         let response = self.unless_stopping(async { tokio::time::timeout(PATIENCE, fetchers.fetch_once(self.id, &request)).await });
         let response = response.and_then(|in_time| in_time.ok()?.ok()).ok_or("does not answer")?;
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();

@@ -1,0 +1,51 @@
+//! Compares a stray with the log of its partition's leader, batch by batch.
+//!
+//! Leader epochs do not prove that the leader has a record. Its log may have a hole, and a replica that was
+//! copied from a compacted log dates each epoch too late, which hides an unclean election.
+
+use std::path::Path;
+
+use crate::protocol::batch::{BatchHeader, Batches};
+use crate::storage::fs;
+use crate::storage::inspect::{InspectError, LogFile};
+
+/// The size of a piece, and of a fetch for it.
+pub(super) const PIECE_BYTES: i32 = 1 << 20;
+
+/// A place in a stray: the index of a segment, and a position in it.
+pub(super) type Place = (usize, u64);
+
+/// Returns the headers of the batches with records in the piece at `place`, and the place after them, or
+/// `None` at the stray's end. It blocks.
+pub(super) fn read_piece(stray: &Path, (index, from): Place) -> Result<Option<(Vec<BatchHeader>, Place)>, InspectError> {
+    let mut segments = fs::list(stray)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "log"));
+    let Some(segment) = segments.nth(index) else { return Ok(None) };
+    let file = LogFile::open(&segment)?;
+    let (mut batches, mut headers) = (file.batches(from, u64::MAX), Vec::new());
+    while batches.position() < from + PIECE_BYTES as u64 {
+        match batches.next_batch() {
+            // Compaction leaves empty batches, which differ between replicas.
+            Ok(Some(batch)) => headers.extend(Some(batch.header).filter(|header| header.record_count > 0)),
+            _ if batches.is_at_padding()? => return Ok(Some((headers, (index + 1, 0)))),
+            Ok(None) => return Err(InspectError::Corrupt(format!("{} ends within a batch", segment.display()))),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Some((headers, (index, batches.position()))))
+}
+
+/// Takes the leader's records from the first of `own` on. Returns how many of `own` they contain, or the
+/// offset of the first batch that they lack.
+pub(super) fn count_same(own: &[BatchHeader], records: &[u8]) -> Result<usize, i64> {
+    let identity = |header: &BatchHeader| (header.base_offset, header.partition_leader_epoch, header.crc);
+    let mut same = 0;
+    for batch in Batches::new(records).map_while(Result::ok) {
+        let Some(wanted) = own.get(same) else { break };
+        if identity(batch.header()) == identity(wanted) {
+            same += 1;
+        } else if batch.header().next_offset() > wanted.base_offset {
+            return Err(wanted.base_offset);
+        }
+    }
+    Ok(same)
+}
