@@ -8,6 +8,7 @@ use ottla::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
 use super::Cluster;
+use super::damage::overwrite;
 use super::moves::{done, fill, refused};
 use super::placement::{ask, create, eventually};
 use super::probes::with_metrics;
@@ -146,12 +147,12 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
     add_property(&cluster, 3, "replica.high.watermark.checkpoint.interval.ms=3600000");
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
-    create(&cluster, "healed", "3:1");
     create(&cluster, "lost", "3:2");
     create(&cluster, "trimmed", "3:2");
-    create(&cluster, "differs", "3:1");
-    fill(&cluster, "healed", 1).await;
-    fill(&cluster, "differs", 1).await;
+    for topic in ["beheaded", "differs", "healed", "rotten"] {
+        create(&cluster, topic, "3:1");
+        fill(&cluster, topic, 1).await;
+    }
     cluster.take(2).kill();
     // Broker 3 becomes the only one with these records.
     for topic in ["lost", "trimmed"] {
@@ -167,22 +168,29 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
     change_first_record(&cluster.dir.path().join("data-3/differs-0/00000000000000000000.log"));
     cluster.start_nodes(&[2]);
     set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
-    for topic in ["differs", "healed", "lost", "trimmed"] {
+    for topic in ["beheaded", "differs", "healed", "lost", "rotten", "trimmed"] {
         eventually(&cluster, &format!("kafka-topics --describe --topic {topic}"), |said| {
             said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t")
         });
     }
     fill(&cluster, "trimmed", 1).await;
-    let deleted = cluster.admin().await.delete_records(&[(TopicPartition::new("trimmed", 0), 6)].into()).await;
+    let deleted = cluster
+        .admin()
+        .await
+        .delete_records(&[(TopicPartition::new("trimmed", 0), 6), (TopicPartition::new("beheaded", 0), 2)].into())
+        .await;
     assert!(deleted.values().all(Result::is_ok), "{deleted:?}");
+    for id in [1, 2] {
+        overwrite(&cluster.dir.path().join(format!("data-{id}/rotten-0/00000000000000000000.log")), 1000, b"y");
+    }
     cluster.start_nodes(&[3]);
     let strays = || {
         let names = std::fs::read_dir(cluster.dir.path().join("data-3")).expect("listed").flatten().map(|it| it.file_name());
         let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with("-stray"));
         names.map(|name| name.split('-').next().unwrap_or_default().to_owned()).collect::<BTreeSet<_>>()
     };
-    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 8.")));
+    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 14.")));
     crate::broker::hung_disks::wait_until("only the last copies are left", || {
-        strays() == ["differs", "lost", "trimmed"].map(str::to_owned).into()
+        strays() == ["beheaded", "differs", "lost", "rotten", "trimmed"].map(str::to_owned).into()
     });
 }

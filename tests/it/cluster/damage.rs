@@ -22,7 +22,7 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn overwrite(path: &Path, position: u64, bytes: &[u8]) {
+pub(super) fn overwrite(path: &Path, position: u64, bytes: &[u8]) {
     std::fs::OpenOptions::new().write(true).open(path).and_then(|file| file.write_all_at(bytes, position)).expect("written");
 }
 

@@ -6,11 +6,11 @@
 use std::path::Path;
 
 use crate::protocol::batch::{BatchHeader, Batches};
+use crate::storage::config::LogConfig;
 use crate::storage::fs;
 use crate::storage::inspect::{InspectError, LogFile};
 
-/// The size of a piece, and of a fetch for it.
-pub(super) const PIECE_BYTES: i32 = 1 << 20;
+const PIECE_BYTES: u64 = 1 << 20;
 
 /// A place in a stray: the index of a segment, and a position in it.
 pub(super) type Place = (usize, u64);
@@ -22,7 +22,7 @@ pub(super) fn read_piece(stray: &Path, (index, from): Place) -> Result<Option<(V
     let Some(segment) = segments.nth(index) else { return Ok(None) };
     let file = LogFile::open(&segment)?;
     let (mut batches, mut headers) = (file.batches(from, u64::MAX), Vec::new());
-    while batches.position() < from + PIECE_BYTES as u64 {
+    while batches.position() < from + PIECE_BYTES {
         match batches.next_batch() {
             // Compaction leaves empty batches, which differ between replicas.
             Ok(Some(batch)) => headers.extend(Some(batch.header).filter(|header| header.record_count > 0)),
@@ -35,17 +35,24 @@ pub(super) fn read_piece(stray: &Path, (index, from): Place) -> Result<Option<(V
 }
 
 /// Takes the leader's records from the first of `own` on. Returns how many of `own` they contain, or the
-/// offset of the first batch that they lack.
+/// offset of the first batch that they lack or have damaged. A leader does not verify what it has just written.
 pub(super) fn count_same(own: &[BatchHeader], records: &[u8]) -> Result<usize, i64> {
     let identity = |header: &BatchHeader| (header.base_offset, header.partition_leader_epoch, header.crc);
     let mut same = 0;
     for batch in Batches::new(records).map_while(Result::ok) {
         let Some(wanted) = own.get(same) else { break };
-        if identity(batch.header()) == identity(wanted) {
+        if identity(batch.header()) == identity(wanted) && batch.verify_crc().is_ok() {
             same += 1;
         } else if batch.header().next_offset() > wanted.base_offset {
             return Err(wanted.base_offset);
         }
     }
     Ok(same)
+}
+
+/// Returns whether the topic's retention time explains that the leader's log begins after a batch.
+pub(super) fn has_expired(header: &BatchHeader, config: &LogConfig, now_ms: i64) -> bool {
+    config.cleanup_policy.delete
+        && config.retention_ms >= 0
+        && (0..now_ms.saturating_sub(config.retention_ms)).contains(&header.max_timestamp)
 }

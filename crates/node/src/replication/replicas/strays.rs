@@ -3,14 +3,16 @@
 //! filled again, so the balancer has them deleted.
 //!
 //! Invariant: a stray is deleted only if this process has set it aside, all replicas of its partition are
-//! in sync, and their leader has shown each of its batches from the leader's log start on, among them the
-//! last. After a crash the high watermark is too old to say which records were acknowledged.
+//! in sync, and their leader has shown its last batch and each other one that has not expired.
+//! After a crash the high watermark is too old to say which records were acknowledged.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -20,14 +22,18 @@ use crate::client::conn::Connection;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::metadata::image::MetadataImage;
+use crate::protocol::batch::LOG_OVERHEAD;
 use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::FetchResponse;
 use crate::replication::peer_offsets::{end_of_epoch, list_offset};
-use crate::replication::stray_comparison::{PIECE_BYTES, Place, count_same, read_piece};
+use crate::replication::stray_comparison::{Place, count_same, has_expired, read_piece};
 use crate::storage::fs;
 use crate::storage::log::EARLIEST_TIMESTAMP;
 
 const SUFFIX: &str = "-stray";
 const PATIENCE: Duration = Duration::from_secs(10);
+/// After so many tries without progress, the log and the status name a stray.
+const NOTEWORTHY_TRIES: u32 = 5;
 
 #[derive(Clone)]
 struct Replaced {
@@ -35,8 +41,19 @@ struct Replaced {
     topic_id: Uuid,
     /// The epoch of the last record and the offset after it, if there is one.
     last: Option<(Option<i32>, i64)>,
-    /// The leader has the batches before this place.
-    compared: Place,
+    /// The records before this offset are the leader's too, or were deleted.
+    proven: i64,
+    /// Where the comparison reads on.
+    piece: Place,
+    vain_tries: u32,
+}
+
+/// Why a stray is not deleted. The reasons follow "because".
+enum Kept {
+    ForGood(String),
+    ForNow(String),
+    /// The balancer may not act any more.
+    Stopped,
 }
 
 #[derive(Default)]
@@ -57,8 +74,31 @@ fn is_stray(path: &Path) -> bool {
     path.to_string_lossy().ends_with(SUFFIX)
 }
 
-async fn in_time<T, E>(asked: impl Future<Output = Result<T, E>>) -> Option<T> {
-    timeout(PATIENCE, asked).await.ok()?.ok()
+async fn in_time<T, E: Display>(asked: impl Future<Output = Result<T, E>>) -> Result<T, Kept> {
+    let answer = timeout(PATIENCE, asked).await.map_err(|_| Kept::ForNow("the leader does not answer".to_owned()))?;
+    answer.map_err(|error| Kept::ForNow(format!("a request to the leader fails ({error})")))
+}
+
+fn records_in(response: FetchResponse) -> Result<Bytes, Kept> {
+    let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+    let error = ErrorCode::from_code(data.as_ref().map_or(response.error_code, |data| data.error_code));
+    let reason = || format!("the leader answers a fetch with {}", error.name());
+    match error {
+        ErrorCode::None => Ok(data.and_then(|data| data.records?.as_bytes().cloned()).unwrap_or_default()),
+        _ if error.is_retriable() || error == ErrorCode::OffsetOutOfRange => Err(Kept::ForNow(reason())),
+        _ => Err(Kept::ForGood(reason())),
+    }
+}
+
+/// Waits as long as `bytes` take at the rate, which may change meanwhile.
+async fn pace(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
+    while bytes > 0 {
+        let bytes_per_second = rate().ok_or(Kept::Stopped)?;
+        let part = bytes.min(bytes_per_second);
+        sleep(Duration::from_secs_f64(part as f64 / bytes_per_second as f64)).await;
+        bytes -= part;
+    }
+    Ok(())
 }
 
 /// Gives a stray the name of a deleted partition first, so that a start finishes the work after a crash.
@@ -79,9 +119,19 @@ impl Replicas {
         for log in self.log_dirs.logs().into_iter().filter(|log| expected(log.topic_partition()).is_none()) {
             let end = log.log_end_offset();
             let last = (end > log.log_start_offset()).then(|| (log.epoch_of(end - 1), end));
-            replaced.extend(
-                log.topic_id().map(|topic_id| (Replaced { name: log.topic_partition().clone(), topic_id, last, compared: (0, 0) }, log)),
-            );
+            replaced.extend(log.topic_id().map(|topic_id| {
+                (
+                    Replaced {
+                        name: log.topic_partition().clone(),
+                        topic_id,
+                        last,
+                        proven: log.log_start_offset(),
+                        piece: (0, 0),
+                        vain_tries: 0,
+                    },
+                    log,
+                )
+            }));
         }
         self.log_dirs.settle(&expected);
         *self.strays.replaced() = replaced.into_iter().map(|(it, log)| (log.dir(), it)).filter(|(path, _)| is_stray(path)).collect();
@@ -96,7 +146,8 @@ impl Replicas {
             fs::list_dirs(log_dir).into_iter().flatten().filter(|path| is_stray(path)).map(|path| (path.clone(), size(&path))).collect()
         });
         strays.retain(|(path, _)| fs::exists(path));
-        let bytes = strays.iter().filter(|(path, _)| !deletes || !self.strays.replaced().contains_key(path)).map(|(_, size)| size).sum();
+        let stays = |path: &Path| !deletes || self.strays.replaced().get(path).is_none_or(|it| it.vain_tries >= NOTEWORTHY_TRIES);
+        let bytes = strays.iter().filter(|(path, _)| stays(path)).map(|(_, size)| size).sum();
         self.strays.sizes.lock().unwrap_or_else(PoisonError::into_inner).insert(log_dir.to_owned(), strays);
         bytes
     }
@@ -106,46 +157,49 @@ impl Replicas {
     pub(crate) async fn delete_replaced_strays(&self, rate: impl Fn() -> Option<u64>) {
         let all = self.strays.replaced().clone();
         for (path, mut stray) in all {
-            let Some(verdict) = self.judge(&path, &mut stray, &rate).await.filter(|_| rate().is_some()) else {
-                self.strays.replaced().insert(path, stray);
-                continue;
-            };
-            let (shown, doomed) = (path.display(), path.clone());
-            match verdict {
-                Err(reason) => warn!("{shown} stays, because {reason}"),
-                Ok(()) => match spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
+            let (shown, doomed, before) = (path.display(), path.clone(), stray.proven);
+            match self.judge(&path, &mut stray, &rate).await.and_then(|()| rate().ok_or(Kept::Stopped)) {
+                Ok(_) => match spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
                     Ok(()) => info!("deleted {shown}, because other brokers have replaced this replica (balancer.mode)"),
                     Err(error) => warn!("{shown} cannot be deleted: {error}"),
                 },
+                Err(Kept::ForGood(reason)) => warn!("{shown} stays, because {reason}"),
+                Err(kept) => {
+                    stray.vain_tries = if stray.proven > before { 0 } else { stray.vain_tries };
+                    if let Kept::ForNow(reason) = kept {
+                        stray.vain_tries = stray.vain_tries.saturating_add(1);
+                        if stray.vain_tries == NOTEWORTHY_TRIES {
+                            warn!("{shown} stays for now, because {reason}");
+                        }
+                    }
+                    self.strays.replaced().insert(path, stray);
+                    continue;
+                }
             }
             self.strays.replaced().remove(&path);
         }
     }
 
-    /// Returns why a stray must stay, or `None` if that cannot be known yet.
-    async fn judge(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Option<Result<(), String>> {
-        rate()?;
+    async fn judge(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
+        rate().ok_or(Kept::Stopped)?;
+        let for_good = |reason: &str| Kept::ForGood(reason.to_owned());
         let partition = self.image().topics.topic_by_id(stray.topic_id).and_then(|topic| topic.partition(stray.name.partition)).cloned();
-        let Some(partition) = partition else { return Some(Err("the cluster no longer has its topic".to_owned())) };
+        let partition = partition.ok_or_else(|| for_good("the cluster no longer has its topic"))?;
         if !partition.has_leader() || partition.isr.len() < partition.replicas.len() {
-            return None;
+            return Err(Kept::ForNow("not all replicas of its partition are in sync".to_owned()));
         }
-        let (epoch, end) = match stray.last {
-            None => return Some(Ok(())),
-            Some((None, _)) => return Some(Err("its records have no leader epoch by which to compare them".to_owned())),
-            Some((Some(epoch), end)) => (epoch, end),
-        };
-        let (connection, own_id) = (in_time(self.fetchers()?.spare_connection(partition.leader)).await?, self.host.broker_id);
+        let Some((epoch, end)) = stray.last else { return Ok(()) };
+        let epoch = epoch.ok_or_else(|| for_good("its records have no leader epoch by which to compare them"))?;
+        let (fetchers, own_id) = (self.fetchers().ok_or(Kept::Stopped)?, self.host.broker_id);
+        let connection = in_time(fetchers.spare_connection(partition.leader)).await?;
         // Most strays that must stay are found here, without a fetch.
         let found = in_time(end_of_epoch(&connection, &stray.name, (own_id, partition.leader_epoch), epoch)).await?;
         let (_, start) = in_time(list_offset(&connection, &stray.name, own_id, partition.leader_epoch, EARLIEST_TIMESTAMP)).await?;
         if found.0 != epoch || found.1 < end {
-            return Some(Err(
-                "the leader lacks its last records, which were either never acknowledged or lost in an unclean election".into()
-            ));
+            return Err(for_good("the leader lacks its last records, which were either never acknowledged or lost in an unclean election"));
         }
         if start >= end {
-            return Some(Err("the leader's log begins after its last record, so the two cannot be compared".to_owned()));
+            return Err(for_good("the leader's log begins after its last record, so the two cannot be compared"));
         }
         self.compare(path, stray, (&connection, start), rate).await
     }
@@ -157,32 +211,35 @@ impl Replicas {
         stray: &mut Replaced,
         (leader, start): (&Connection, i64),
         rate: &impl Fn() -> Option<u64>,
-    ) -> Option<Result<(), String>> {
+    ) -> Result<(), Kept> {
+        let config = (self.log_configs)(&self.image(), &stray.name.topic);
         loop {
-            let (dir, place) = (path.to_owned(), stray.compared);
-            let (headers, next) = match spawn_blocking(move || read_piece(&dir, place)).await.ok()? {
-                Ok(Some(piece)) => piece,
-                Ok(None) => return Some(Ok(())),
-                Err(error) => return Some(Err(format!("it cannot be read: {error}"))),
-            };
-            let mut own = &headers[headers.partition_point(|header| header.next_offset() <= start)..];
-            while let Some(first) = own.first() {
-                let bytes_per_second = rate()?;
-                let request = self.debugging_fetch(stray.topic_id, stray.name.partition, first.base_offset.max(start), PIECE_BYTES);
-                let data = in_time(leader.send(&request)).await?.responses.into_iter().flat_map(|topic| topic.partitions).next()?;
-                let records = match ErrorCode::from_code(data.error_code) {
-                    ErrorCode::None => data.records?.as_bytes()?.clone(),
-                    error if error.is_retriable() || error == ErrorCode::OffsetOutOfRange => return None,
-                    error => return Some(Err(format!("the leader answers {} for offset {}", error.name(), first.base_offset))),
-                };
-                sleep(Duration::from_secs_f64(records.len() as f64 / bytes_per_second as f64)).await;
-                match count_same(own, &records) {
-                    Ok(0) => return None,
-                    Ok(same) => own = &own[same..],
-                    Err(offset) => return Some(Err(format!("the leader lacks its batch at offset {offset}, or has compacted it"))),
-                }
+            let (dir, place) = (path.to_owned(), stray.piece);
+            let piece = spawn_blocking(move || read_piece(&dir, place)).await.map_err(|_| Kept::Stopped)?;
+            let piece = piece.map_err(|error| Kept::ForGood(format!("it cannot be read: {error}")))?;
+            let Some((headers, next)) = piece else { return Ok(()) };
+            let open = &headers[headers.partition_point(|header| header.next_offset() <= stray.proven)..];
+            let (gone, mut own) = open.split_at(open.partition_point(|header| header.next_offset() <= start));
+            let now_ms = self.host.clock.now_ms();
+            if !gone.iter().all(|header| has_expired(header, &config, now_ms)) {
+                return Err(Kept::ForGood(format!(
+                    "the leader's log begins at offset {start}, after records that are within retention.ms"
+                )));
             }
-            stray.compared = next;
+            while let Some(first) = own.first() {
+                rate().ok_or(Kept::Stopped)?;
+                let max_bytes = own.iter().fold(0_i32, |sum, header| sum.saturating_add(header.length).saturating_add(LOG_OVERHEAD as i32));
+                let request = self.debugging_fetch(stray.topic_id, stray.name.partition, first.base_offset.max(start), max_bytes);
+                let records = records_in(in_time(leader.send(&request)).await?)?;
+                let lacks =
+                    |offset| Kept::ForGood(format!("the leader lacks its batch at offset {offset}, or has compacted or damaged it"));
+                let (same, rest) = own.split_at(count_same(own, &records).map_err(lacks)?);
+                let last =
+                    same.last().ok_or_else(|| Kept::ForNow("the leader sends no records; see the default client quotas".to_owned()))?;
+                (stray.proven, own) = (last.next_offset(), rest);
+                pace(records.len() as u64, rate).await?;
+            }
+            stray.piece = next;
         }
     }
 }
