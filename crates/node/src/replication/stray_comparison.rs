@@ -34,8 +34,9 @@ pub(super) fn read_piece(stray: &Path, (index, from): Place) -> Result<Option<(V
     Ok(Some((headers, (index, batches.position()))))
 }
 
-/// Takes the leader's records from the first of `own` on. Returns how many of `own` they contain, or the
-/// offset of the first batch that they lack or have damaged. A leader does not verify what it has just written.
+/// Takes the leader's records from the first of `own` on. Returns how many of `own` they contain,
+/// or the offset of the first batch that they lack or have damaged. A leader does not verify what
+/// it has just written.
 pub(super) fn count_same(own: &[BatchHeader], records: &[u8]) -> Result<usize, i64> {
     let identity = |header: &BatchHeader| (header.base_offset, header.partition_leader_epoch, header.crc);
     let mut same = 0;
