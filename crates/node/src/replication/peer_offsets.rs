@@ -1,5 +1,5 @@
-//! Asks another replica of a tiered partition for its offsets. The errors are phrases that lack their
-//! subject.
+//! Asks another replica for its offsets. Except for those of `end_of_epoch`, the errors are phrases
+//! that lack their subject.
 
 use crate::client::conn::Connection;
 use crate::common::topic_partition::TopicPartition;

@@ -3,7 +3,7 @@
 //! Leader epochs do not prove that the leader has a record. Its log may have a hole, and a replica that was
 //! copied from a compacted log dates each epoch too late, which hides an unclean election.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::protocol::batch::{BatchHeader, Batches};
 use crate::storage::config::LogConfig;
@@ -15,12 +15,16 @@ const PIECE_BYTES: u64 = 1 << 20;
 /// A place in a stray: the index of a segment, and a position in it.
 pub(super) type Place = (usize, u64);
 
+/// Returns the paths of a stray's segments, in their order. It blocks.
+pub(super) fn segments(stray: &Path) -> Result<Vec<PathBuf>, InspectError> {
+    Ok(fs::list(stray)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "log")).collect())
+}
+
 /// Returns the headers of the batches with records in the piece at `place`, and the place after them, or
 /// `None` at the stray's end. It blocks.
-pub(super) fn read_piece(stray: &Path, (index, from): Place) -> Result<Option<(Vec<BatchHeader>, Place)>, InspectError> {
-    let mut segments = fs::list(stray)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "log"));
-    let Some(segment) = segments.nth(index) else { return Ok(None) };
-    let file = LogFile::open(&segment)?;
+pub(super) fn read_piece(segments: &[PathBuf], (index, from): Place) -> Result<Option<(Vec<BatchHeader>, Place)>, InspectError> {
+    let Some(segment) = segments.get(index) else { return Ok(None) };
+    let file = LogFile::open(segment)?;
     let (mut batches, mut headers) = (file.batches(from, u64::MAX), Vec::new());
     while batches.position() < from + PIECE_BYTES {
         match batches.next_batch() {

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,8 +26,9 @@ use crate::protocol::batch::LOG_OVERHEAD;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::FetchResponse;
 use crate::replication::peer_offsets::{end_of_epoch, list_offset};
-use crate::replication::stray_comparison::{Place, count_same, has_expired, read_piece};
+use crate::replication::stray_comparison::{Place, count_same, has_expired, read_piece, segments};
 use crate::storage::fs;
+use crate::storage::inspect::InspectError;
 use crate::storage::log::EARLIEST_TIMESTAMP;
 
 const SUFFIX: &str = "-stray";
@@ -77,6 +78,10 @@ fn is_stray(path: &Path) -> bool {
 async fn in_time<T, E: Display>(asked: impl Future<Output = Result<T, E>>) -> Result<T, Kept> {
     let answer = timeout(PATIENCE, asked).await.map_err(|_| Kept::ForNow("the leader does not answer".to_owned()))?;
     answer.map_err(|error| Kept::ForNow(format!("a request to the leader fails ({error})")))
+}
+
+async fn read_stray<T: Send + 'static>(read: impl FnOnce() -> Result<T, InspectError> + Send + 'static) -> Result<T, Kept> {
+    spawn_blocking(read).await.map_err(|_| Kept::Stopped)?.map_err(|error| Kept::ForGood(format!("it cannot be read: {error}")))
 }
 
 fn records_in(response: FetchResponse) -> Result<Bytes, Kept> {
@@ -213,11 +218,11 @@ impl Replicas {
         rate: &impl Fn() -> Option<u64>,
     ) -> Result<(), Kept> {
         let config = (self.log_configs)(&self.image(), &stray.name.topic);
+        let dir = path.to_owned();
+        let segments = Arc::new(read_stray(move || segments(&dir)).await?);
         loop {
-            let (dir, place) = (path.to_owned(), stray.piece);
-            let piece = spawn_blocking(move || read_piece(&dir, place)).await.map_err(|_| Kept::Stopped)?;
-            let piece = piece.map_err(|error| Kept::ForGood(format!("it cannot be read: {error}")))?;
-            let Some((headers, next)) = piece else { return Ok(()) };
+            let (segments, place) = (Arc::clone(&segments), stray.piece);
+            let Some((headers, next)) = read_stray(move || read_piece(&segments, place)).await? else { return Ok(()) };
             let open = &headers[headers.partition_point(|header| header.next_offset() <= stray.proven)..];
             let (gone, mut own) = open.split_at(open.partition_point(|header| header.next_offset() <= start));
             let now_ms = self.host.clock.now_ms();
