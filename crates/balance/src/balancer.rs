@@ -2,9 +2,9 @@
 //! returns the requests to send and what to tell the operator.
 //!
 //! Invariants:
-//! - It asks only for reassignments to as many replicas, for their cancellation, and for elections of
-//!   preferred leaders. So it never loses a record: the controller drops a replica only when the new
-//!   ones are in sync.
+//! - It asks only for reassignments to as many replicas, for moves between directories, for their
+//!   cancellation, and for elections of preferred leaders. So it never loses a record: a replica is
+//!   dropped only when the new ones are in sync.
 //! - It cancels only its own moves. A new balancer knows them by the marks in their throttles.
 //! - Its timers begin when it first sees something, so a new balancer begins them again.
 
@@ -61,6 +61,8 @@ pub enum Event {
 pub struct Round {
     /// The reassignments to cancel.
     pub cancel: Vec<Name>,
+    /// The moves between directories to cancel, each by sending a broker's replica to where it is.
+    pub take_back: Vec<(Name, i32, String)>,
     /// The moves to throttle, to mark and then to begin.
     pub begin: Vec<Move>,
     /// The partitions whose preferred leaders to elect.
@@ -331,8 +333,13 @@ impl Balancer {
                         it.cancelled = Some(cause);
                         round.cancel.push(name.clone());
                     } else if partition.target.is_none() {
-                        // A move between directories is not cancelled, but ends sooner without its throttle.
+                        // A move between directories ends sooner without its throttle.
                         ended = self.gives_way(now, cluster, at, &it.one, false);
+                    }
+                    if may_act && matches!(cause, Some(Cause::Full(_))) {
+                        let ways_back = moving::ways_back(cluster, at, &it.one);
+                        it.cancelled = it.cancelled.or(cause.filter(|_| !ways_back.is_empty()));
+                        round.take_back.extend(ways_back);
                     }
                     it.copied = moving::copied(cluster, at, &it.one);
                     let lag = it.copied.iter().fold(0, |lag: u64, copied| lag.saturating_add(partition.size.saturating_sub(*copied)));

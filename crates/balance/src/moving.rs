@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{Cluster, Directory, Partition, Stored};
+use crate::cluster::{Cluster, Directory, Name, Partition, Stored};
 use crate::layout::Layout;
 use crate::planner::{Destination, Move};
 use crate::reasons::{Cause, Reason};
@@ -122,20 +122,33 @@ pub(crate) fn may_cancel(cluster: &Cluster, partition: &Partition) -> bool {
     partition.target.is_some() && partition.isr.iter().any(|id| partition.replicas.contains(id) && cluster.loss(partition, *id).is_none())
 }
 
-/// Returns why a reassignment under way has failed or is not needed any more.
+/// Returns the directory of each replica that is being copied to another one. A broker ends such a copy
+/// when it is told to move the replica there, unless the directory is cordoned.
+pub(crate) fn ways_back(cluster: &Cluster, at: usize, one: &Move) -> Vec<(Name, i32, String)> {
+    let shifts = one.copies.iter().filter(|copy| arrived(cluster, at, one, copy).is_some_and(|(_, stored)| stored.is_future));
+    let way_back = |copy: &Destination| {
+        let has_replica = |it: &&Directory| it.replicas.iter().any(|stored| stored.partition == at && !stored.is_future);
+        let directory = cluster.directories(copy.broker).iter().find(has_replica).filter(|it| !it.is_cordoned)?;
+        Some((one.name.clone(), copy.broker, directory.path.clone()))
+    };
+    shifts.filter_map(way_back).collect()
+}
+
+/// Returns why a move under way has failed or is not needed any more.
 pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<Cause> {
     let partition = &cluster.partitions[at];
-    let failure = |copy: &Destination| match cluster.loss(partition, copy.broker) {
+    let is_new = |copy: &Destination| !one.from.contains(&copy.broker);
+    let failure = |copy: &Destination| match cluster.loss(partition, copy.broker).filter(|_| is_new(copy)) {
         Some(Reason::BrokerDown(id)) => Some(Cause::Down(id)),
         Some(_) => Some(Cause::Failed(copy.broker)),
         None => {
-            let (directory, _) = arrived(cluster, at, one, copy)?;
+            let (directory, _) = arrived(cluster, at, one, copy).filter(|(_, stored)| is_new(copy) || stored.is_future)?;
             let volumes = volume::volumes(cluster.directories(copy.broker));
             let (volume, _) = volumes.iter().find(|(_, members)| members.iter().any(|it| it.path == directory.path))?;
             (volume.room_up_to(OVERFLOWING) < 0).then_some(Cause::Full(copy.broker))
         }
     };
-    let failed = one.copies.iter().filter(|it| !one.from.contains(&it.broker)).find_map(failure);
+    let failed = one.copies.iter().find_map(failure);
     // A new replica that is in sync is worth more than one that has only returned.
     let has_arrived = partition.isr.iter().any(|id| !partition.replicas.contains(id));
     failed.or_else(|| returned(cluster, partition, one).filter(|_| !has_arrived).map(Cause::Returned))

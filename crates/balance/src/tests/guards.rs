@@ -337,3 +337,18 @@ fn a_lost_replica_goes_elsewhere_after_a_refusal() {
     balancer.refused(world.now, &first.name);
     assert_ne!(after(&mut world, &mut balancer, MINUTE).begin[0].to, first.to);
 }
+
+#[test]
+fn a_move_to_a_directory_that_fills_up_is_taken_back() {
+    let mut world = World::of("-").with("a", 2, &[1], 7000);
+    world.machine(1).disks.push(Disk { total: 16_000 * MIB, ..Disk::default() });
+    let mut balancer = continuous();
+    let begun = world.round(&mut balancer, SECOND).begin;
+    assert_eq!(begun.iter().map(Move::destinations).collect::<Vec<_>>(), ["1:1"]);
+    assert_eq!(world.round(&mut balancer, SECOND).take_back, []);
+
+    world.machine(1).disks[1].other = 15_900 * MIB;
+    assert_eq!(world.round(&mut balancer, SECOND).take_back, [(begun[0].name.clone(), 1, "0".to_owned())]);
+    let round = world.round(&mut balancer, SECOND);
+    assert_eq!((given_up(&round), round.begin), (vec![Cause::Full(1)], Vec::new()));
+}

@@ -181,6 +181,11 @@ impl World {
             assert!(self.log(name).state.is_marked, "the move of {name} is a person's");
             self.cancel(name);
         }
+        for (name, id, path) in &round.take_back {
+            let log = self.log(name);
+            assert!(log.state.is_marked && log.disks[id].to_string() == *path, "{name} is not in {path}");
+            log.futures.remove(id).expect("a move between directories");
+        }
         round.begin.iter().for_each(|one| self.begin(one));
         for name in &round.elect {
             let state = &mut self.log(name).state;

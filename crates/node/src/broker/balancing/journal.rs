@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use indicatif::HumanBytes;
 use ottla_balance::{Balancer, Cause, Event, Move, Name, Reason, Rules};
 use tracing::{info, warn};
 
-use super::status::{Begun, LISTED, Sight, TO_ACT, counted, is_blocking};
+use super::status::{Begun, LISTED, Sight, TO_ACT, counted, is_blocking, millis};
 use crate::broker::context::Node;
 
 pub(super) struct Journal {
@@ -98,7 +97,6 @@ impl Journal {
         }
         notes.iter().filter(|note| !self.notes.contains(note)).for_each(|note| info!("{note}"));
         (self.advised, self.notes) = (reasons, notes.clone());
-        let millis = |at: Duration| u64::try_from(at.as_millis()).unwrap_or(u64::MAX);
         self.node.balancer_status.shown().sight = Some(Sight {
             moving: self.begun.values().cloned().collect(),
             planned: planned.iter().take(LISTED).cloned().collect(),

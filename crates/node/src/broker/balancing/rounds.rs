@@ -15,7 +15,7 @@ use tracing::error;
 
 use super::journal::Journal;
 use super::poll::{Directory, Report};
-use super::status::Shown;
+use super::status::{Shown, millis};
 use super::survey;
 use super::throttles::{self, Needs};
 use crate::broker::config::balancer::BalancerConfig;
@@ -106,7 +106,7 @@ impl Rounds {
     /// Says when the next round begins at the latest.
     fn expect_round(&self, pause: Duration) {
         let overdue_at = self.now().saturating_add(pause).saturating_add(OVERDUE);
-        self.node.balancer_status.shown().overdue_at_ms = Some(u64::try_from(overdue_at.as_millis()).unwrap_or(u64::MAX));
+        self.node.balancer_status.shown().overdue_at_ms = Some(millis(overdue_at));
     }
 
     async fn run(mut self) {
@@ -162,7 +162,7 @@ impl Rounds {
     async fn round(&mut self) -> Result<Duration, String> {
         let running = self.node.image().cluster.brokers.values().filter(|it| it.is_active()).map(|it| (it.id, Vec::new())).collect();
         let reports = Arc::new(self.node.balancer_desk.ask(running, self.config.rules.acts()).await);
-        let Round { cancel, begin, elect, events, do_others_move } = self.decide(Arc::clone(&reports)).await?;
+        let Round { cancel, take_back, begin, elect, events, do_others_move } = self.decide(Arc::clone(&reports)).await?;
         self.journal.tell(events, self.config.rules);
         let changes = !(cancel.is_empty() && begin.is_empty() && elect.is_empty());
         let (mut notes, unthrottled) = match self.throttle(&reports, do_others_move).await {
@@ -173,6 +173,7 @@ impl Rounds {
             }
         };
         notes.extend(stray_notes(&reports));
+        self.take_back(take_back).await;
         let has_begun = !begin.is_empty();
         let begin = self.prepare(begin, &unthrottled).await;
         let outcome = if changes { self.change(&cancel, begin, elect).await } else { Ok(()) };
@@ -224,6 +225,15 @@ impl Rounds {
         let refused = self.step(BalancerStep::Throttle(changes)).await?.unthrottled;
         notes.extend(refused.iter().map(|(topic, why)| format!("the topic {topic} takes no throttle, because {why}")));
         Ok((notes, refused))
+    }
+
+    /// The balancer asks again if this has no effect.
+    async fn take_back(&self, replicas: Vec<(Name, i32, String)>) {
+        let mut orders = BTreeMap::<i32, Vec<(Name, String)>>::new();
+        replicas.into_iter().for_each(|(name, id, path)| orders.entry(id).or_default().push((name, path)));
+        if !orders.is_empty() {
+            self.node.balancer_desk.ask(orders, false).await;
+        }
     }
 
     fn abandon(&mut self, one: Move, why: String) {

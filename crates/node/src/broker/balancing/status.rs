@@ -27,6 +27,10 @@ pub(super) const TO_ACT: &str =
 
 const STATES: [&str; 10] = ["starting", "idle", "waiting", "advising", "moving", "blocked", "stalled", "paused", "off", "misconfigured"];
 
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// A move that has begun.
 #[derive(Clone)]
 pub(super) struct Begun {

@@ -169,7 +169,7 @@ impl Rounds {
         let began = Instant::now();
         let cluster = self.survey.look(admin, &self.throttles).await.inspect_err(|_| self.balancer.lose_sight())?;
         self.looked_at = self.survey.now();
-        let Round { cancel, begin, elect, events, do_others_move } = self.balancer.round(self.looked_at, &cluster);
+        let Round { cancel, take_back, begin, elect, events, do_others_move } = self.balancer.round(self.looked_at, &cluster);
         drop(cluster);
         // A large cluster takes longer to answer, and is asked less often.
         let pause = if begin.is_empty() && elect.is_empty() && cancel.is_empty() { BUSY_PAUSE } else { PAUSE }.max(began.elapsed());
@@ -180,6 +180,10 @@ impl Rounds {
         // The balancer asks again for a cancellation or an election that has had no effect.
         if !cancel.is_empty() {
             admin.alter_partition_reassignments(&cancel.iter().map(|name| (topic_partition(name), None)).collect_map()).await;
+        }
+        if !take_back.is_empty() {
+            let order = |(name, broker_id, path)| (TopicPartitionReplica { topic_partition: topic_partition(&name), broker_id }, path);
+            admin.alter_replica_log_dirs(&take_back.into_iter().map(order).collect_map()).await;
         }
         self.begin(session, admin, &begin).await?;
         if !elect.is_empty() {
