@@ -33,6 +33,6 @@ pub use cluster::{Broker, Cluster, Directory, Name, Partition, Stored};
 pub use layout::Scope;
 pub use planner::{Destination, Move, Plan, Share, plan};
 pub use reasons::{Cause, Hindrance, Measure, Reason, Trouble};
-pub use rules::{Mode, Rules, Timers};
+pub use rules::{Mode, Rules, Timers, excluded_topics};
 pub use traffic::Meter;
 pub use volume::{DiskLimit, Volume};

@@ -73,3 +73,14 @@ impl Rules {
         matches!(self.mode, Mode::Heal | Mode::Balance) && !self.is_paused
     }
 }
+
+/// Returns one regular expression for a list of them. No topic has a comma in its name, so only
+/// those of a count such as `{1,3}` stay.
+pub fn excluded_topics(list: &str) -> String {
+    let mut is_in_count = false;
+    let parts = list.split(|character| {
+        is_in_count = character == '{' || (is_in_count && character != '}');
+        character == ',' && !is_in_count
+    });
+    parts.map(str::trim).collect::<Vec<_>>().join("|")
+}

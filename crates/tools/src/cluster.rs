@@ -40,7 +40,7 @@ const CONNECTION: [&str; 4] = ["bootstrap-server", "bootstrap-controller", "comm
 /// The options of the commands that move replicas. Controllers do not describe topics or disks.
 const RESIZING: [&str; 7] = [CONNECTION[0], CONNECTION[2], CONNECTION[3], "id", "dry-run", "throttle", "disable-rack-aware"];
 
-const REBALANCING: [&str; 10] = [
+const REBALANCING: [&str; 11] = [
     CONNECTION[0],
     CONNECTION[2],
     CONNECTION[3],
@@ -48,6 +48,7 @@ const REBALANCING: [&str; 10] = [
     "throttle",
     "disable-rack-aware",
     "leaders-only",
+    "exclude-topics",
     "continuous",
     "heal-after",
     "even-after",
@@ -92,6 +93,7 @@ fn command() -> Command {
             ),
             flag("disable-rack-aware", "Do not look at the brokers' racks"),
             flag("leaders-only", "Only even out the leaders, which copies nothing (rebalance)"),
+            value("exclude-topics", "REGEXES", "Topics that are healed but not evened out, as in 'logs,pinned-.*' (rebalance)"),
             flag("continuous", "Keep running, and act whenever it is needed (rebalance)"),
             value("heal-after", "DURATION", "How long --continuous waits before it replaces lost replicas [default: 15m]"),
             value("even-after", "DURATION", "How long a skew must last before --continuous evens it out [default: 10m]"),

@@ -34,6 +34,10 @@ async fn a_skew_is_seen_and_evened_out_across_an_interruption() {
     let copies = shown["plan"]["moves"].as_array().expect("moves").iter().filter(|it| it["bytes"] != 0);
     assert_eq!(copies.map(|it| &it["reason"]).collect::<Vec<_>>(), ["bytes"; 2], "{shown}");
     assert!(!done(&cluster, "ottla cluster rebalance --dry-run --leaders-only").contains("even out bytes"));
+    let excluding = done(&cluster, "ottla cluster rebalance --dry-run --exclude-topics x,l.{1,4} --output json");
+    assert_eq!(serde_json::from_str::<Value>(&excluding).expect("JSON")["plan"]["moves"], json!([]), "{excluding}");
+    refused(&cluster, "ottla cluster rebalance --exclude-topics lar", "--exclude-topics matches no topic");
+    refused(&cluster, "ottla cluster rebalance --exclude-topics *", "--exclude-topics: ");
     refused(&cluster, "ottla cluster rebalance", "add --yes");
 
     let mut first = Running::start(&cluster, "rebalance --throttle 1k --yes");

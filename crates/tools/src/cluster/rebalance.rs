@@ -14,13 +14,14 @@ mod survey;
 use std::io::Write;
 use std::time::Duration;
 
-use ottla_balance::{Balancer, Timers};
+use ottla_balance::{Balancer, Timers, excluded_topics};
 use ottla_wire::internal::Collect;
 
 use super::resize::AGAIN;
 use super::throttles::Throttles;
 use crate::args::Options;
 use crate::client::admin::{Admin, ElectionType};
+use crate::common::pattern::Pattern;
 use crate::counts::counted;
 use crate::exit::{Exit, Failure, Usage};
 use crate::moves::{self, guard};
@@ -41,6 +42,7 @@ pub(super) struct Request {
     throttle: u64,
     is_leaders_only: bool,
     ignores_racks: bool,
+    excluded: Option<Pattern>,
     is_dry_run: bool,
     /// `None` without `--continuous`.
     timers: Option<Timers>,
@@ -61,10 +63,12 @@ impl Request {
             Some(..=0) => return Err(Usage::new("--throttle must be above 0")),
             rate => rate.map_or(DEFAULT_THROTTLE, i64::unsigned_abs),
         };
+        let excluded = options.value("exclude-topics")?.map(|list| Pattern::whole(&excluded_topics(list))).transpose();
         Ok(Request {
             throttle,
             is_leaders_only: options.has("leaders-only"),
             ignores_racks: options.has("disable-rack-aware"),
+            excluded: excluded.map_err(|error| Usage(format!("--exclude-topics: {error}")))?,
             is_dry_run: options.has("dry-run"),
             timers: options.has("continuous").then_some(timers),
         })
@@ -81,7 +85,10 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request)
     if guard::may_lack_topics(admin).await {
         session.warn("this user may not describe all topics; the others are neither counted nor mended");
     }
-    let survey = Survey::new(request.ignores_racks, session.wait_limit());
+    let survey = Survey::new(request, session.wait_limit());
+    if request.excluded.is_some() && !admin.list_topics().await?.iter().any(|it| survey.excludes(&it.name)) {
+        session.warn("--exclude-topics matches no topic; each expression must match a whole name, as 'orders-.*' does");
+    }
     match request.timers {
         None => once(session, admin, request, survey, throttles).await,
         Some(timers) => continuously(session, admin, request, timers, survey, throttles).await,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use ottla_balance::{DiskLimit, Mode, Rules, Timers};
+use ottla_balance::{DiskLimit, Mode, Rules, Timers, excluded_topics};
 
 use crate::common::pattern::Pattern;
 use crate::common::suggest;
@@ -50,8 +50,7 @@ impl BalancerConfig {
         let BalancerConfig { rules, timers, bytes_per_second, .. } = BalancerConfig::default();
         let chosen = text(mode).map_or(Some(rules.mode), |text| Mode::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(text)));
         let is_paused = text(paused).map_or(Ok(false), |text| text.to_ascii_lowercase().parse());
-        // `kafka-configs` takes a list in brackets, and no topic has a comma in its name.
-        let excluded = text(exclude).filter(|text| !text.is_empty()).map(|text| Pattern::whole(&alternatives(text)));
+        let excluded = text(exclude).filter(|text| !text.is_empty()).map(|text| Pattern::whole(&excluded_topics(text)));
         Ok(BalancerConfig {
             rules: Rules {
                 mode: chosen.ok_or_else(|| invalid(mode, "expected off, advise, heal or balance"))?,
@@ -97,16 +96,6 @@ pub(crate) fn misspelt(image: &MetadataImage) -> impl Iterator<Item = String> {
         let hint = suggest::closest(name, NAMES).map(|near| format!(", and probably means {near}")).unwrap_or_default();
         format!("the setting {name} is unknown{hint}")
     })
-}
-
-/// Turns the commas of a list into `|`, but not those of a count such as `{1,3}`.
-fn alternatives(list: &str) -> String {
-    let mut is_in_count = false;
-    let parts = list.split(|character| {
-        is_in_count = character == '{' || (is_in_count && character != '}');
-        character == ',' && !is_in_count
-    });
-    parts.map(str::trim).collect::<Vec<_>>().join("|")
 }
 
 /// Checks the dynamic configs of one broker, or of all.

@@ -13,10 +13,12 @@ use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::Request;
 use crate::brokers::Registered;
 use crate::client::ClientError;
 use crate::client::admin::{Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec};
 use crate::cluster::throttles::Throttles;
+use crate::common::pattern::Pattern;
 use crate::common::topic_partition::TopicPartition;
 use crate::moves::disks::counted_size;
 use crate::moves::guard;
@@ -49,6 +51,7 @@ const UNREADABLE: Rules = Rules { min_isr: 0, is_tiered: false, unthrottled: Som
 pub(super) struct Survey {
     began: Instant,
     ignores_racks: bool,
+    excluded: Option<Pattern>,
     answer_within: Duration,
     rules: BTreeMap<String, Rules>,
     meter: Meter,
@@ -62,17 +65,22 @@ pub(super) fn topic_partition(name: &Name) -> TopicPartition {
 }
 
 impl Survey {
-    pub(super) fn new(ignores_racks: bool, answer_within: Option<Duration>) -> Survey {
+    pub(super) fn new(request: &Request, answer_within: Option<Duration>) -> Survey {
         let (began, answer_within) = (Instant::now(), answer_within.unwrap_or(ANSWER_WITHIN));
         Survey {
             began,
-            ignores_racks,
+            ignores_racks: request.ignores_racks,
+            excluded: request.excluded.clone(),
             answer_within,
             rules: BTreeMap::new(),
             meter: Meter::default(),
             refreshed: None,
             running: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn excludes(&self, topic: &str) -> bool {
+        self.excluded.as_ref().is_some_and(|pattern| pattern.is_match(topic).unwrap_or(true))
     }
 
     /// Returns the time for the balancer.
@@ -119,11 +127,11 @@ impl Survey {
                 .filter(|(_, it)| it.is_future)
                 .for_each(|(partition, _)| shifts.entry(partition).or_default().push(id));
         }
-        let (mut partitions, mut topic) = (Vec::with_capacity(placements.len()), Arc::<str>::from(""));
+        let (mut partitions, mut topic, mut is_excluded) = (Vec::with_capacity(placements.len()), Arc::<str>::from(""), false);
         for placement in placements {
             let key = &placement.partition;
             if *topic != *key.topic {
-                topic = key.topic.as_str().into();
+                (topic, is_excluded) = (key.topic.as_str().into(), self.excludes(&key.topic));
             }
             let Rules { min_isr, unthrottled, .. } = self.rules.get(&key.topic).copied().unwrap_or(UNREADABLE);
             let described = metadata.topic(&key.topic).and_then(|it| it.partitions.get(usize::try_from(key.partition).ok()?));
@@ -135,6 +143,7 @@ impl Survey {
                 offline: described.map(|it| it.offline_replicas.clone()).unwrap_or_default(),
                 min_isr,
                 unthrottled,
+                is_excluded,
                 ..Partition::default()
             };
             partition.is_marked = shifts.get(key).is_some_and(|brokers| brokers.iter().all(|id| throttles.has_marked(key, *id)));
