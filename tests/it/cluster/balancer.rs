@@ -117,6 +117,22 @@ async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttl
     eventually(&cluster, "kafka-topics --describe --topic pinned", |said| said.matches("Replicas: 1,2\t").count() == 3);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn health_names_the_partitions_whose_replicas_it_replaces() {
+    let mut cluster = Cluster::planned();
+    // With one batch in each fetch, the throttle makes the copy take minutes.
+    add_property(&cluster, 2, "replica.fetch.max.bytes=1024");
+    (1..=3).for_each(|id| cluster.format(id));
+    cluster.start_nodes(&[1, 2, 3]);
+    create(&cluster, "slow", "1:3");
+    for _ in 0..4 {
+        fill(&cluster, "slow", 1).await;
+    }
+    set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000,balancer.throttle.bytes.per.second=1024");
+    cluster.take(3).kill();
+    eventually(&cluster, "ottla health", |said| said.contains("1 partition being copied to replace lost replicas: slow-0"));
+}
+
 #[test]
 fn a_setting_that_could_not_be_followed_is_refused() {
     let cluster = Cluster::start();
@@ -149,7 +165,8 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
     cluster.start_nodes(&[1, 2, 3]);
     create(&cluster, "lost", "3:2");
     create(&cluster, "trimmed", "3:2");
-    for topic in ["beheaded", "differs", "healed", "rotten"] {
+    let long = "l".repeat(230);
+    for topic in ["beheaded", "differs", "healed", &long, "rotten"] {
         create(&cluster, topic, "3:1");
         fill(&cluster, topic, 1).await;
     }
@@ -168,7 +185,7 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
     change_first_record(&cluster.dir.path().join("data-3/differs-0/00000000000000000000.log"));
     cluster.start_nodes(&[2]);
     set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
-    for topic in ["beheaded", "differs", "healed", "lost", "rotten", "trimmed"] {
+    for topic in ["beheaded", "differs", "healed", &long, "lost", "rotten", "trimmed"] {
         eventually(&cluster, &format!("kafka-topics --describe --topic {topic}"), |said| {
             said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t")
         });
@@ -193,4 +210,52 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
     crate::broker::hung_disks::wait_until("only the last copies are left", || {
         strays() == ["beheaded", "differs", "lost", "rotten", "trimmed"].map(str::to_owned).into()
     });
+}
+
+/// Lets broker 3 return and compare the first of its stray's two pieces, after which its throttle holds it.
+async fn begin_comparison() -> Cluster {
+    let mut cluster = Cluster::planned();
+    let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
+    (1..=3).for_each(|id| cluster.format(id));
+    cluster.start_nodes(&[1, 2, 3]);
+    create(&cluster, "slow", "3:1");
+    fill(&cluster, "slow", 1).await;
+    cluster.take(3).kill();
+    set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
+    eventually(&cluster, "kafka-topics --describe --topic slow", |said| said.contains("Replicas: 2,1\t"));
+    status(&cluster, |it| it["moving"] == json!([]));
+    set(&cluster, "balancer.throttle.bytes.per.second=1024");
+    cluster.start_nodes(&[3]);
+    let has_sent = |line: &str| line.contains("_bytesout_total{topic=\"slow\"}") && !line.contains("replication") && !line.ends_with(" 0");
+    crate::broker::hung_disks::wait_until("the leader has shown a piece", || {
+        endpoints[..2].iter().any(|it| get(it, "GET /metrics").1.lines().any(has_sent))
+    });
+    cluster
+}
+
+/// Lets the comparison end, and waits until the status names the stray as one that stays.
+fn await_kept_stray(cluster: &Cluster) {
+    set(cluster, "balancer.throttle.bytes.per.second=1000000000");
+    status(cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 2.")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stray_stays_if_the_leaders_log_loses_its_start_during_the_comparison() {
+    let cluster = begin_comparison().await;
+    let deleted = cluster.admin().await.delete_records(&[(TopicPartition::new("slow", 0), 2)].into()).await;
+    assert!(deleted.values().all(Result::is_ok), "{deleted:?}");
+    await_kept_stray(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stray_is_compared_again_after_a_change_of_its_partition() {
+    let cluster = begin_comparison().await;
+    for id in [1, 2] {
+        overwrite(&cluster.dir.path().join(format!("data-{id}/slow-0/00000000000000000000.log")), 1000, b"y");
+    }
+    let file = cluster.dir.path().join("reorder.json");
+    let reordered = json!({"version": 1, "partitions": [{"topic": "slow", "partition": 0, "replicas": [1, 2]}]});
+    std::fs::write(&file, reordered.to_string()).expect("written");
+    done(&cluster, &format!("kafka-reassign-partitions --execute --reassignment-json-file {}", file.display()));
+    await_kept_stray(&cluster);
 }

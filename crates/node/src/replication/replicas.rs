@@ -13,7 +13,7 @@
 //! - No empty log takes the place of one that may lie in an offline directory.
 
 mod changes;
-mod peers;
+pub(crate) mod peers;
 mod strays;
 mod switch_off;
 mod tiers;

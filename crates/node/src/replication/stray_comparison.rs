@@ -55,6 +55,27 @@ pub(super) fn count_same(own: &[BatchHeader], records: &[u8]) -> Result<usize, i
     Ok(same)
 }
 
+/// Looks from `place` on at the batches that have left the log by `start`, but not by `own_start`. Returns
+/// where to look again for a later start, or `None` if one of them has not expired. It blocks.
+pub(super) fn skip_expired(
+    segments: &[PathBuf],
+    mut place: Place,
+    (own_start, start): (i64, i64),
+    has_expired: impl Fn(&BatchHeader) -> bool,
+) -> Result<Option<Place>, InspectError> {
+    while let Some((headers, next)) = read_piece(segments, place)? {
+        let gone = &headers[..headers.partition_point(|header| header.next_offset() <= start)];
+        if !gone.iter().all(|header| header.next_offset() <= own_start || has_expired(header)) {
+            return Ok(None);
+        }
+        if gone.len() < headers.len() {
+            break;
+        }
+        place = next;
+    }
+    Ok(Some(place))
+}
+
 /// Returns whether the topic's retention time explains that the leader's log begins after a batch.
 pub(super) fn has_expired(header: &BatchHeader, config: &LogConfig, now_ms: i64) -> bool {
     config.cleanup_policy.delete

@@ -56,9 +56,23 @@ impl RemoteStorage {
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<Option<Batches>, RemoteError> {
-        let mut reader = Reader { storage: self, segment, opened: self.open(segment).await?, block: None };
+        let mut reader = Reader { storage: self, segment, opened: self.open(segment).await?, block: None, skips_cache: false };
         let result = reader.read(offset, upper_offset, max_bytes.min(MAX_READ_SIZE), min_one_batch).await;
         self.distrust(&reader.opened, result)
+    }
+
+    /// As [`RemoteStorage::read`] of at least one batch, but proves that the bucket still has them, which a
+    /// cached copy does not. It is for one who is about to delete another copy.
+    pub async fn read_uncached(
+        &self,
+        segment: &SegmentMetadata,
+        offset: i64,
+        upper_offset: i64,
+        max_bytes: usize,
+    ) -> Result<Option<Batches>, RemoteError> {
+        self.confirm(segment).await?;
+        let mut reader = Reader { storage: self, segment, opened: self.open(segment).await?, block: None, skips_cache: true };
+        reader.read(offset, upper_offset, max_bytes.min(MAX_READ_SIZE), true).await
     }
 
     /// Without our CRCs, any cached part of a segment can be the cause of damage in another.
@@ -203,6 +217,7 @@ struct Reader<'a> {
     opened: Arc<Opened>,
     /// The block that was used last, with its number.
     block: Option<(u64, Arc<Bytes>)>,
+    skips_cache: bool,
 }
 
 impl Reader<'_> {
@@ -223,6 +238,9 @@ impl Reader<'_> {
             return Ok(Some(Batches { records: Bytes::new(), first_offset: first.base_offset, next_offset: offset, is_near_end: false }));
         }
         let (records, end) = self.batches(start, max_bytes, upper_offset).await?;
+        if self.skips_cache {
+            return Ok(Some(Batches { records, first_offset: first.base_offset, next_offset: end.next_offset, is_near_end: false }));
+        }
         let in_a_row = note_read(&self.opened, offset, end.next_offset, records.len() as u64).unwrap_or(0);
         let ahead = end.position..end.position + self.storage.0.config.read_ahead.min(AHEAD_PER_BYTE * in_a_row);
         let is_near_end = ahead.end >= self.segment.size_bytes;
@@ -272,7 +290,9 @@ impl Reader<'_> {
     /// Starts the downloads for these positions, except the first one, for which the caller waits.
     fn ask_for_later_blocks(&self, positions: Range<u64>) {
         let second_block = (positions.start + 1).next_multiple_of(self.opened.manifest.chunks.block_size());
-        self.storage.read_ahead(&self.opened, second_block..positions.end);
+        if !self.skips_cache {
+            self.storage.read_ahead(&self.opened, second_block..positions.end);
+        }
     }
 
     async fn header(&mut self, walk: Walk) -> Result<BatchHeader, RemoteError> {
@@ -304,6 +324,7 @@ impl Reader<'_> {
         for number in index.blocks(positions.clone()) {
             let block = match self.block.take().filter(|(held, _)| *held == number) {
                 Some((_, block)) => block,
+                None if self.skips_cache => Arc::new(self.storage.download_block(&self.opened, number).await?.0),
                 None => {
                     let download = self.storage.download_block(&self.opened, number);
                     self.storage.0.cache.get((self.segment.id, Kind::Block, number), self.opened.block_cost(number), download).await?

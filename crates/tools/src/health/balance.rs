@@ -46,8 +46,14 @@ pub(super) fn judge(facts: &Facts) -> Option<Check> {
     Some(check)
 }
 
-/// Warns if the controller's balancer does not do what its operator expects of it.
+/// Warns if the controller's balancer replaces lost replicas, or does not do what its operator expects.
 fn add_balancer(check: &mut Check, status: &Value) {
+    let mut healing = Items::of("partition");
+    for one in status["moving"].as_array().into_iter().flatten().filter(|it| it["reason"] == "brokerDown" || it["reason"] == "diskFailed") {
+        healing.add(format_args!("{}-{}", one["topic"].as_str().unwrap_or_default(), one["partition"]));
+    }
+    let advice = "'ottla cluster balancer status' shows the progress";
+    check.list(Status::Warning, "balancerHealing", healing, "being copied to replace lost replicas", advice);
     let kind = match status["state"].as_str() {
         Some("misconfigured") => "balancerMisconfigured",
         Some("stalled") => "balancerStalled",

@@ -306,6 +306,19 @@ async fn the_cache_keeps_its_budget_however_small() {
 }
 
 #[tokio::test]
+async fn an_uncached_read_notices_damage_that_the_cache_hides() {
+    let (memory, log) = (Memory::new(), Partition::new("...."));
+    let storage = open(&memory, "");
+    let segment = log.upload(&storage, 0..4).await;
+    assert!(storage.read_uncached(&segment, 0, 4, 1 << 20).await.unwrap().unwrap().records == log.bytes(0..4));
+    read_from(&storage, &segment, 0, 1 << 20).await.unwrap();
+    let key = key(&memory, ".log");
+    memory.insert(&key, Bytes::from(vec![0; memory.objects()[&key].len()]));
+    assert!(read_from(&storage, &segment, 0, 1 << 20).await.unwrap() == log.bytes(0..4));
+    assert!(matches!(storage.read_uncached(&segment, 0, 4, 1 << 20).await, Err(RemoteError::Damaged { .. })));
+}
+
+#[tokio::test]
 async fn a_manifest_cannot_ask_for_gigabytes() {
     let memory = Memory::new();
     let storage = open(&memory, "compression.enabled=true");

@@ -81,7 +81,7 @@ struct Limits {
     follower: Option<(i32, i64)>,
     /// The reader is a follower, and has the right to be one.
     is_privileged: bool,
-    /// The reader is a broker that repairs its log, which needs the right of a follower.
+    /// The reader is a broker that repairs its log or compares a stray, which needs the right of a follower.
     repairs: bool,
     /// The client can read from followers.
     reads_followers: bool,

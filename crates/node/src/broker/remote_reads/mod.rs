@@ -63,6 +63,7 @@ struct Place {
     leader_epoch: i32,
     offset: i64,
     is_committed: bool,
+    skips_cache: bool,
 }
 
 struct Job {
@@ -155,7 +156,7 @@ impl RemoteReads {
 
     /// As `Log::read_verified`, for an offset below the local start.
     pub(crate) async fn read_verified(&self, partition: &Partition, offset: i64, max_bytes: usize) -> Result<Bytes, ErrorCode> {
-        Ok(self.read(partition, offset, max_bytes, FetchIsolation::HighWatermark).await?.records)
+        Ok(self.read(partition, offset, max_bytes, FetchIsolation::HighWatermark, false).await?.records)
     }
 
     /// Returns the job for a place, and whether it is new. Starts one only if `max_bytes` is above 0
@@ -185,7 +186,7 @@ impl RemoteReads {
 
     async fn run(self: Arc<Self>, partition: Arc<Partition>, job: Arc<Job>) {
         let isolation = if job.place.is_committed { FetchIsolation::TransactionCommitted } else { FetchIsolation::HighWatermark };
-        let outcome = self.read(&partition, job.place.offset, job.max_bytes, isolation).await;
+        let outcome = self.read(&partition, job.place.offset, job.max_bytes, isolation, job.place.skips_cache).await;
         // A broker that has stopped must not stay in memory for records that nobody collects.
         let reads = Arc::downgrade(&self);
         drop((self, partition));
@@ -207,8 +208,16 @@ impl RemoteReads {
     }
 
     /// Reads in its turn and within the budget, and counts the result.
-    async fn read(&self, partition: &Partition, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Read, ErrorCode> {
-        let (tiers, begun) = (Tiers::new(&self.tier, partition)?, Instant::now());
+    async fn read(
+        &self,
+        partition: &Partition,
+        offset: i64,
+        max_bytes: usize,
+        isolation: FetchIsolation,
+        skips_cache: bool,
+    ) -> Result<Read, ErrorCode> {
+        let (mut tiers, begun) = (Tiers::new(&self.tier, partition)?, Instant::now());
+        tiers.skips_cache = skips_cache;
         self.follow_config();
         let mut awaited = "a turn and memory, which other reads and their consumers hold";
         let reading = async {

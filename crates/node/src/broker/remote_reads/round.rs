@@ -28,6 +28,8 @@ pub(crate) struct Round {
     waiter: Arc<Waiter>,
     /// `remote.fetch.max.wait.ms`.
     pub(crate) max_wait: Duration,
+    /// Whether the reader is a broker, which may delete its own copy of what it gets.
+    pub(crate) skips_cache: bool,
     /// The bytes for which the request may still start reads.
     allowance: usize,
     /// By the position of the partition in the request.
@@ -50,6 +52,7 @@ impl Round {
             reads: Arc::clone(reads),
             waiter: Arc::clone(waiter),
             max_wait: duration(&reads.config.current(), "remote.fetch.max.wait.ms"),
+            skips_cache: false,
             allowance: (reads.memory.available_permits() / SHARE_OF_MEMORY).max(LEAST_ALLOWANCE_BYTES).min(max_bytes.max(1)),
             joined: HashMap::new(),
             has_records: false,
@@ -75,6 +78,7 @@ impl Round {
             leader_epoch: partition.leader_epoch(),
             offset: params.fetch_offset,
             is_committed,
+            skips_cache: self.skips_cache,
         };
         let Some(job) = self.join(at, partition, place, params.max_bytes.max(params.min_one_message.into())) else { return Ok(info) };
         match job.outcome.get() {

@@ -56,11 +56,13 @@ pub(super) struct Tiers<'a> {
     storage: &'a RemoteStorage,
     partition: &'a Partition,
     log: Arc<Log>,
+    /// Whether batches must come from the bucket itself.
+    pub(super) skips_cache: bool,
 }
 
 impl<'a> Tiers<'a> {
     pub(super) fn new(tier: &'a Tier, partition: &'a Partition) -> Result<Tiers<'a>, ErrorCode> {
-        Ok(Tiers { tier, storage: tier.storage(), partition, log: partition.log()? })
+        Ok(Tiers { tier, storage: tier.storage(), partition, log: partition.log()?, skips_cache: false })
     }
 
     pub(super) fn is_deleted(&self, offset: i64) -> bool {
@@ -99,7 +101,12 @@ impl<'a> Tiers<'a> {
             }
             let span = self.span_at(offset)?;
             let next = span.end_offset + 1;
-            match self.storage.read(&span.segment, offset, end.min(next), max_bytes, true).await.map_err(of_segment(&span))? {
+            let read = if self.skips_cache {
+                self.storage.read_uncached(&span.segment, offset, end.min(next), max_bytes).await
+            } else {
+                self.storage.read(&span.segment, offset, end.min(next), max_bytes, true).await
+            };
+            match read.map_err(of_segment(&span))? {
                 Some(batches) if !batches.records.is_empty() => {
                     if batches.is_near_end
                         && next < self.log.local_log_start_offset()

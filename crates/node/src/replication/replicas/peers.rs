@@ -2,16 +2,27 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::Replicas;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
-use crate::protocol::messages::FetchRequest;
+use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::replication::leader_session::DEBUGGING_REPLICA;
 use crate::replication::peer_offsets::{PeerOffsets, list_offset};
 use crate::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Returns the error code, the log start offset and the records in the response to a debugging fetch.
+pub(crate) fn fetched(response: FetchResponse) -> (ErrorCode, i64, Bytes) {
+    let Some(data) = response.responses.into_iter().flat_map(|topic| topic.partitions).next() else {
+        return (ErrorCode::from_code(response.error_code), -1, Bytes::new());
+    };
+    (ErrorCode::from_code(data.error_code), data.log_start_offset, data.records.and_then(|it| it.as_bytes().cloned()).unwrap_or_default())
+}
 
 impl Replicas {
     /// Returns a fetch that leaders and followers both serve, and that does not count for the ISR.

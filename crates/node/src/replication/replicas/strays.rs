@@ -3,10 +3,11 @@
 //! filled again, so the balancer has them deleted.
 //!
 //! Invariant: a stray is deleted only if this process has set it aside, all replicas of its partition are
-//! in sync, and their leader has shown its last batch and each other one that has not expired.
+//! in sync, and their leader has shown its last batch and each other one that has not expired. Neither the
+//! leader nor the ISR has changed from the first of those batches until the deletion.
 //! After a crash the high watermark is too old to say which records were acknowledged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,23 +19,27 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::Replicas;
+use super::peers::fetched;
 use crate::client::conn::Connection;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
-use crate::metadata::image::MetadataImage;
+use crate::metadata::image::{MetadataImage, PartitionRegistration};
 use crate::protocol::batch::LOG_OVERHEAD;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::FetchResponse;
 use crate::replication::peer_offsets::{end_of_epoch, list_offset};
-use crate::replication::stray_comparison::{Place, count_same, has_expired, read_piece, segments};
+use crate::replication::stray_comparison::{Place, count_same, has_expired, read_piece, segments, skip_expired};
 use crate::storage::fs;
 use crate::storage::inspect::InspectError;
 use crate::storage::log::EARLIEST_TIMESTAMP;
 
 const SUFFIX: &str = "-stray";
+const MAX_NAME_BYTES: usize = 255;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// After so many tries without progress, the log and the status name a stray.
 const NOTEWORTHY_TRIES: u32 = 5;
+/// The log gives each reason once, and so many at most.
+const MOST_REASONS: usize = 10;
 
 #[derive(Clone)]
 struct Replaced {
@@ -42,11 +47,24 @@ struct Replaced {
     topic_id: Uuid,
     /// The epoch of the last record and the offset after it, if there is one.
     last: Option<(Option<i32>, i64)>,
-    /// The records before this offset are the leader's too, or were deleted.
-    proven: i64,
+    log_start_offset: i64,
+    /// The batches before this place have expired.
+    expired: Place,
+    proof: Proof,
+    vain_tries: u32,
+    /// The reasons that the log has given for keeping it.
+    told: BTreeSet<String>,
+}
+
+/// How far the comparison has come.
+#[derive(Clone, Copy, Default)]
+struct Proof {
+    /// It holds only in this epoch. A replica that has been away may have lost records.
+    partition_epoch: i32,
+    /// The leader has shown the records from its log start to this offset.
+    end: i64,
     /// Where the comparison reads on.
     piece: Place,
-    vain_tries: u32,
 }
 
 /// Why a stray is not deleted. The reasons follow "because".
@@ -85,11 +103,10 @@ async fn read_stray<T: Send + 'static>(read: impl FnOnce() -> Result<T, InspectE
 }
 
 fn records_in(response: FetchResponse) -> Result<Bytes, Kept> {
-    let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-    let error = ErrorCode::from_code(data.as_ref().map_or(response.error_code, |data| data.error_code));
+    let (error, _, records) = fetched(response);
     let reason = || format!("the leader answers a fetch with {}", error.name());
     match error {
-        ErrorCode::None => Ok(data.and_then(|data| data.records?.as_bytes().cloned()).unwrap_or_default()),
+        ErrorCode::None => Ok(records),
         _ if error.is_retriable() || error == ErrorCode::OffsetOutOfRange => Err(Kept::ForNow(reason())),
         _ => Err(Kept::ForGood(reason())),
     }
@@ -109,7 +126,12 @@ async fn pace(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), Kep
 /// Gives a stray the name of a deleted partition first, so that a start finishes the work after a crash.
 fn delete(path: &Path) -> Result<(), String> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let deleted = path.with_file_name(format!("{}-delete", name.trim_end_matches(SUFFIX)));
+    let mut deleted = format!("{}-delete", name.trim_end_matches(SUFFIX));
+    // A long topic's name fills a stray's, and the new suffix is one letter longer.
+    if deleted.len() > MAX_NAME_BYTES {
+        deleted.remove(0);
+    }
+    let deleted = path.with_file_name(deleted);
     fs::rename(path, &deleted).and_then(|()| fs::remove_dir_all(&deleted)).map_err(|error| error.to_string())
 }
 
@@ -130,9 +152,11 @@ impl Replicas {
                         name: log.topic_partition().clone(),
                         topic_id,
                         last,
-                        proven: log.log_start_offset(),
-                        piece: (0, 0),
+                        log_start_offset: log.log_start_offset(),
+                        expired: (0, 0),
+                        proof: Proof::default(),
                         vain_tries: 0,
+                        told: BTreeSet::new(),
                     },
                     log,
                 )
@@ -162,7 +186,7 @@ impl Replicas {
     pub(crate) async fn delete_replaced_strays(&self, rate: impl Fn() -> Option<u64>) {
         let all = self.strays.replaced().clone();
         for (path, mut stray) in all {
-            let (shown, doomed, before) = (path.display(), path.clone(), stray.proven);
+            let (shown, doomed, before) = (path.display(), path.clone(), stray.proof.end);
             match self.judge(&path, &mut stray, &rate).await.and_then(|()| rate().ok_or(Kept::Stopped)) {
                 Ok(_) => match spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
                     Ok(()) => info!("deleted {shown}, because other brokers have replaced this replica (balancer.mode)"),
@@ -170,10 +194,10 @@ impl Replicas {
                 },
                 Err(Kept::ForGood(reason)) => warn!("{shown} stays, because {reason}"),
                 Err(kept) => {
-                    stray.vain_tries = if stray.proven > before { 0 } else { stray.vain_tries };
+                    stray.vain_tries = if stray.proof.end > before { 0 } else { stray.vain_tries };
                     if let Kept::ForNow(reason) = kept {
                         stray.vain_tries = stray.vain_tries.saturating_add(1);
-                        if stray.vain_tries == NOTEWORTHY_TRIES {
+                        if stray.vain_tries >= NOTEWORTHY_TRIES && stray.told.len() < MOST_REASONS && stray.told.insert(reason.clone()) {
                             warn!("{shown} stays for now, because {reason}");
                         }
                     }
@@ -185,54 +209,78 @@ impl Replicas {
         }
     }
 
+    /// Returns a stray's partition if all its replicas are in sync.
+    fn whole_partition(&self, stray: &Replaced) -> Result<Arc<PartitionRegistration>, Kept> {
+        let partition = self.image().topics.topic_by_id(stray.topic_id).and_then(|topic| topic.partition(stray.name.partition)).cloned();
+        let partition = partition.ok_or_else(|| Kept::ForGood("the cluster no longer has its topic".to_owned()))?;
+        let is_whole = partition.has_leader() && partition.isr.len() >= partition.replicas.len();
+        if is_whole { Ok(partition) } else { Err(Kept::ForNow("not all replicas of its partition are in sync".to_owned())) }
+    }
+
+    fn check_proof(&self, stray: &Replaced) -> Result<(), Kept> {
+        let holds = self.whole_partition(stray)?.partition_epoch == stray.proof.partition_epoch;
+        if holds { Ok(()) } else { Err(Kept::ForNow("the leader or the replicas of its partition keep changing".to_owned())) }
+    }
+
     async fn judge(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
         rate().ok_or(Kept::Stopped)?;
         let for_good = |reason: &str| Kept::ForGood(reason.to_owned());
-        let partition = self.image().topics.topic_by_id(stray.topic_id).and_then(|topic| topic.partition(stray.name.partition)).cloned();
-        let partition = partition.ok_or_else(|| for_good("the cluster no longer has its topic"))?;
-        if !partition.has_leader() || partition.isr.len() < partition.replicas.len() {
-            return Err(Kept::ForNow("not all replicas of its partition are in sync".to_owned()));
-        }
+        let PartitionRegistration { leader, leader_epoch, partition_epoch, .. } = *self.whole_partition(stray)?;
         let Some((epoch, end)) = stray.last else { return Ok(()) };
         let epoch = epoch.ok_or_else(|| for_good("its records have no leader epoch by which to compare them"))?;
-        let (fetchers, own_id) = (self.fetchers().ok_or(Kept::Stopped)?, self.host.broker_id);
-        let connection = in_time(fetchers.spare_connection(partition.leader)).await?;
+        if stray.proof.partition_epoch != partition_epoch {
+            stray.proof = Proof { partition_epoch, ..Proof::default() };
+        }
+        let connection = in_time(self.fetchers().ok_or(Kept::Stopped)?.spare_connection(leader)).await?;
         // Most strays that must stay are found here, without a fetch.
-        let found = in_time(end_of_epoch(&connection, &stray.name, (own_id, partition.leader_epoch), epoch)).await?;
-        let (_, start) = in_time(list_offset(&connection, &stray.name, own_id, partition.leader_epoch, EARLIEST_TIMESTAMP)).await?;
+        let found = in_time(end_of_epoch(&connection, &stray.name, (self.host.broker_id, leader_epoch), epoch)).await?;
         if found.0 != epoch || found.1 < end {
             return Err(for_good("the leader lacks its last records, which were either never acknowledged or lost in an unclean election"));
         }
+        let dir = path.to_owned();
+        let segments = Arc::new(read_stray(move || segments(&dir)).await?);
+        let start = self.explained_start(&segments, stray, (&connection, leader_epoch)).await?;
         if start >= end {
             return Err(for_good("the leader's log begins after its last record, so the two cannot be compared"));
         }
-        self.compare(path, stray, (&connection, start), rate).await
+        self.compare(&segments, stray, (&connection, start), rate).await?;
+        // A comparison can take hours. This also shows that the leader still runs and leads.
+        self.explained_start(&segments, stray, (&connection, leader_epoch)).await?;
+        self.check_proof(stray)
+    }
+
+    /// Returns where the leader's log begins, if all that the stray has before it has expired.
+    async fn explained_start(
+        &self,
+        segments: &Arc<Vec<PathBuf>>,
+        stray: &mut Replaced,
+        (leader, leader_epoch): (&Connection, i32),
+    ) -> Result<i64, Kept> {
+        let (_, start) = in_time(list_offset(leader, &stray.name, self.host.broker_id, leader_epoch, EARLIEST_TIMESTAMP)).await?;
+        let (config, now_ms) = ((self.log_configs)(&self.image(), &stray.name.topic), self.host.clock.now_ms());
+        let (segments, place, starts) = (Arc::clone(segments), stray.expired, (stray.log_start_offset, start));
+        let place = read_stray(move || skip_expired(&segments, place, starts, |header| has_expired(header, &config, now_ms))).await?;
+        let early = || Kept::ForGood(format!("the leader's log begins at offset {start}, after records that are within retention.ms"));
+        stray.expired = place.ok_or_else(early)?;
+        Ok(start)
     }
 
     /// Goes on comparing a stray with the leader's log, which begins at `start`.
     async fn compare(
         &self,
-        path: &Path,
+        segments: &Arc<Vec<PathBuf>>,
         stray: &mut Replaced,
         (leader, start): (&Connection, i64),
         rate: &impl Fn() -> Option<u64>,
     ) -> Result<(), Kept> {
-        let config = (self.log_configs)(&self.image(), &stray.name.topic);
-        let dir = path.to_owned();
-        let segments = Arc::new(read_stray(move || segments(&dir)).await?);
         loop {
-            let (segments, place) = (Arc::clone(&segments), stray.piece);
+            let (segments, place) = (Arc::clone(segments), stray.proof.piece.max(stray.expired));
             let Some((headers, next)) = read_stray(move || read_piece(&segments, place)).await? else { return Ok(()) };
-            let open = &headers[headers.partition_point(|header| header.next_offset() <= stray.proven)..];
-            let (gone, mut own) = open.split_at(open.partition_point(|header| header.next_offset() <= start));
-            let now_ms = self.host.clock.now_ms();
-            if !gone.iter().all(|header| has_expired(header, &config, now_ms)) {
-                return Err(Kept::ForGood(format!(
-                    "the leader's log begins at offset {start}, after records that are within retention.ms"
-                )));
-            }
+            let from = stray.proof.end.max(stray.log_start_offset).max(start);
+            let mut own = &headers[headers.partition_point(|header| header.next_offset() <= from)..];
             while let Some(first) = own.first() {
                 rate().ok_or(Kept::Stopped)?;
+                self.check_proof(stray)?;
                 let max_bytes = own.iter().fold(0_i32, |sum, header| sum.saturating_add(header.length).saturating_add(LOG_OVERHEAD as i32));
                 let request = self.debugging_fetch(stray.topic_id, stray.name.partition, first.base_offset.max(start), max_bytes);
                 let records = records_in(in_time(leader.send(&request)).await?)?;
@@ -241,10 +289,10 @@ impl Replicas {
                 let (same, rest) = own.split_at(count_same(own, &records).map_err(lacks)?);
                 let last =
                     same.last().ok_or_else(|| Kept::ForNow("the leader sends no records; see the default client quotas".to_owned()))?;
-                (stray.proven, own) = (last.next_offset(), rest);
+                (stray.proof.end, own) = (last.next_offset(), rest);
                 pace(records.len() as u64, rate).await?;
             }
-            stray.piece = next;
+            stray.proof.piece = next;
         }
     }
 }

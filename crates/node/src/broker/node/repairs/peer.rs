@@ -13,6 +13,7 @@ use crate::broker::tasks::is_stopping;
 use crate::protocol::error_code::ErrorCode;
 use crate::replication::partition::Partition;
 use crate::replication::peer_offsets::PeerOffsets;
+use crate::replication::replicas::peers::fetched;
 
 const FETCH_BYTES: i32 = 1 << 20;
 /// After this time the next replica is asked.
@@ -90,13 +91,12 @@ impl Source for Peer<'_> {
         );
         let response = self.unless_stopping(async { tokio::time::timeout(PATIENCE, fetchers.fetch_once(self.id, &request)).await });
         let response = response.and_then(|in_time| in_time.ok()?.ok()).ok_or("does not answer")?;
-        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        let code = ErrorCode::from_code(data.as_ref().map_or(response.error_code, |data| data.error_code));
+        let (code, log_start_offset, records) = fetched(response);
         self.last_answer.set(Some(code));
         match code {
             ErrorCode::None => {
-                self.log_start_offset.set(data.as_ref().map_or(-1, |data| data.log_start_offset));
-                Ok(data.and_then(|data| data.records?.as_bytes().cloned()).unwrap_or_default())
+                self.log_start_offset.set(log_start_offset);
+                Ok(records)
             }
             ErrorCode::TopicAuthorizationFailed => Err("denies this broker Read on the topic".to_owned()),
             ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage => Err(format!("cannot read offset {offset} either")),
