@@ -80,7 +80,7 @@ impl Cluster {
                  inter.broker.listener.name=PLAINTEXT\ndefault.replication.factor=3\nmin.insync.replicas=2\n\
                  offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\ngroup.initial.rebalance.delay.ms=0\n\
                  broker.session.timeout.ms=3000\nbroker.heartbeat.interval.ms=500\nreplica.lag.time.max.ms=3000\n\
-                 controller.quorum.election.timeout.ms=300\ncontroller.quorum.fetch.timeout.ms=600\n",
+                 controller.quorum.election.timeout.ms=300\n",
                 voters.join(","),
                 data.display(),
             );
