@@ -57,11 +57,18 @@ impl Desk {
 
     /// Has each of these brokers send replicas to these directories, and returns the reports that come
     /// in time.
-    pub(super) async fn ask(&self, orders: BTreeMap<i32, Vec<(Name, String)>>, deletes_strays: bool) -> BTreeMap<i32, Report> {
+    pub(super) async fn ask(
+        &self,
+        orders: BTreeMap<i32, Vec<(Name, String)>>,
+        deletes_strays: bool,
+        metadata_offset: i64,
+    ) -> BTreeMap<i32, Report> {
         self.0.send_modify(|papers| {
             papers.number += 1;
-            papers.orders =
-                orders.into_iter().map(|(id, directories)| (id, Order { number: papers.number, directories, deletes_strays })).collect();
+            papers.orders = orders
+                .into_iter()
+                .map(|(id, directories)| (id, Order { number: papers.number, directories, deletes_strays, metadata_offset }))
+                .collect();
             papers.reports.clear();
         });
         let mut papers = self.0.subscribe();

@@ -12,7 +12,7 @@ use crate::protocol::codec::{DecodeError, EncodeError, Reader, TaggedField, Tagg
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
-/// Another layout needs another tag.
+/// A layout may grow at its end. Any other change needs another tag.
 const TAG: u32 = 10_020;
 
 pub(crate) struct Poll {
@@ -28,6 +28,8 @@ pub(super) struct Order {
     pub(super) directories: Vec<(Name, String)>,
     /// Whether the broker is to delete the replicas that were replaced while it was down.
     pub(super) deletes_strays: bool,
+    /// The broker needs the metadata up to this offset, which has the throttles of the moves.
+    pub(super) metadata_offset: i64,
 }
 
 /// The response to a poll. Without an order the broker only polls again.
@@ -124,14 +126,18 @@ impl Order {
             out.string(true, &name.topic)?;
             out.i32(name.partition);
             out.string(true, path)
-        })
+        })?;
+        out.i64(self.metadata_offset);
+        Ok(())
     }
 
     fn read(from: &mut Reader) -> Result<Order, DecodeError> {
         let directory = |from: &mut Reader| {
             Ok((Name { topic: from.string(true, "topic")?.into(), partition: from.i32()? }, from.string(true, "path")?))
         };
-        Ok(Order { number: from.i64()?, deletes_strays: from.bool()?, directories: from.array(true, "directories", directory)? })
+        let (number, deletes_strays, directories) = (from.i64()?, from.bool()?, from.array(true, "directories", directory)?);
+        // An earlier controller sends no offset.
+        Ok(Order { number, deletes_strays, directories, metadata_offset: from.i64().unwrap_or(-1) })
     }
 }
 
@@ -231,8 +237,12 @@ mod tests {
 
     #[test]
     fn a_response_without_the_tag_is_from_a_controller_without_a_balancer() {
-        let order =
-            Order { number: 3, deletes_strays: true, directories: vec![(Name { topic: "t".into(), partition: 1 }, "/b".to_owned())] };
+        let order = Order {
+            number: 3,
+            deletes_strays: true,
+            metadata_offset: 8,
+            directories: vec![(Name { topic: "t".into(), partition: 1 }, "/b".to_owned())],
+        };
         for answer in [Ok(None), Ok(Some(order)), Err(ErrorCode::StaleBrokerEpoch)] {
             assert_eq!(Answer::in_response(&Answer(answer.clone()).into_response()).0, answer);
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ottla_balance::marks::DIRECTORY;
 use ottla_log::internal::Stall;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::poll::{Answer, Directory, Order, Poll, Replica, Report};
 use crate::broker::config::balancer::permitted_rate;
@@ -24,6 +24,8 @@ use crate::storage::log::Log;
 use crate::storage::log_dirs::LogDir;
 
 const RETRY: Duration = Duration::from_secs(1);
+/// How long an order waits for the metadata that it has overtaken. The report is still in time after that.
+const METADATA_WITHIN: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped, or the quorum has ended.
 pub(crate) async fn run(broker: Arc<Broker>) {
@@ -69,6 +71,7 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
         match answer {
             Ok(None) => {}
             Ok(Some(order)) => {
+                let _ = timeout(METADATA_WITHIN, broker.metadata.wait_for(|image| image.provenance.offset >= order.metadata_offset)).await;
                 deletes_strays.send_replace(order.deletes_strays);
                 let broker = Arc::clone(broker);
                 report = spawn_blocking(move || carry_out(&broker, order)).await.ok();
@@ -81,9 +84,12 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
 }
 
 fn carry_out(broker: &Broker, order: Order) -> Report {
-    let mut error_codes = Vec::new();
+    // Without the metadata, a move would begin without its throttle.
+    let (mut error_codes, lags) = (Vec::new(), broker.image().provenance.offset < order.metadata_offset);
     for (name, path) in &order.directories {
-        error_codes.push(alter_replica_log_dirs::begin(broker, TopicPartition::new(&*name.topic, name.partition), Path::new(path)).code());
+        let name = TopicPartition::new(&*name.topic, name.partition);
+        error_codes
+            .push(if lags { ErrorCode::RequestTimedOut } else { alter_replica_log_dirs::begin(broker, name, Path::new(path)) }.code());
         broker.replica_moves.notify_one();
     }
     Report {
