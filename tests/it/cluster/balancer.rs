@@ -212,10 +212,14 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
     });
 }
 
-/// Lets broker 3 return and compare the first of its stray's two pieces, after which its throttle holds it.
-async fn begin_comparison() -> Cluster {
+/// Lets broker 3 return and compare one of its stray's two pieces, after which its throttle holds it.
+async fn begin_comparison(meanwhile: impl AsyncFnOnce(&Cluster)) -> Cluster {
     let mut cluster = Cluster::planned();
     let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
+    for id in 1..=3 {
+        // Only the tests delete records.
+        add_property(&cluster, id, "log.initial.task.delay.ms=3600000\nlog.retention.check.interval.ms=3600000");
+    }
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
     create(&cluster, "slow", "3:1");
@@ -224,6 +228,7 @@ async fn begin_comparison() -> Cluster {
     set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
     eventually(&cluster, "kafka-topics --describe --topic slow", |said| said.contains("Replicas: 2,1\t"));
     status(&cluster, |it| it["moving"] == json!([]));
+    meanwhile(&cluster).await;
     set(&cluster, "balancer.throttle.bytes.per.second=1024");
     cluster.start_nodes(&[3]);
     let has_sent = |line: &str| line.contains("_bytesout_total{topic=\"slow\"}") && !line.contains("replication") && !line.ends_with(" 0");
@@ -231,6 +236,11 @@ async fn begin_comparison() -> Cluster {
         endpoints[..2].iter().any(|it| get(it, "GET /metrics").1.lines().any(has_sent))
     });
     cluster
+}
+
+async fn delete_first_piece(cluster: &Cluster) {
+    let deleted = cluster.admin().await.delete_records(&[(TopicPartition::new("slow", 0), 3)].into()).await;
+    assert!(deleted.values().all(Result::is_ok), "{deleted:?}");
 }
 
 /// Lets the comparison end, and waits until the status names the stray as one that stays.
@@ -241,15 +251,30 @@ fn await_kept_stray(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stray_stays_if_the_leaders_log_loses_its_start_during_the_comparison() {
-    let cluster = begin_comparison().await;
-    let deleted = cluster.admin().await.delete_records(&[(TopicPartition::new("slow", 0), 2)].into()).await;
-    assert!(deleted.values().all(Result::is_ok), "{deleted:?}");
+    let cluster = begin_comparison(async |_| {}).await;
+    delete_first_piece(&cluster).await;
+    await_kept_stray(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stray_stays_if_a_retention_that_was_too_short_is_raised_during_the_comparison() {
+    let retain = |cluster: &Cluster, ms: i64| {
+        let config = format!("retention.ms={ms}");
+        done(cluster, &format!("kafka-configs --alter --topic slow --add-config {config}"));
+        eventually(cluster, "kafka-configs --describe --topic slow", |said| said.contains(&config));
+    };
+    let cluster = begin_comparison(async |cluster| {
+        delete_first_piece(cluster).await;
+        retain(cluster, 1);
+    })
+    .await;
+    retain(&cluster, -1);
     await_kept_stray(&cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stray_is_compared_again_after_a_change_of_its_partition() {
-    let cluster = begin_comparison().await;
+    let cluster = begin_comparison(async |_| {}).await;
     for id in [1, 2] {
         overwrite(&cluster.dir.path().join(format!("data-{id}/slow-0/00000000000000000000.log")), 1000, b"y");
     }

@@ -71,7 +71,7 @@ struct Proof {
 enum Kept {
     ForGood(String),
     ForNow(String),
-    /// The balancer may not act any more.
+    /// The balancer may not act any more, or the stray's log directory is offline.
     Stopped,
 }
 
@@ -186,6 +186,8 @@ impl Replicas {
     pub(crate) async fn delete_replaced_strays(&self, rate: impl Fn() -> Option<u64>) {
         let all = self.strays.replaced().clone();
         for (path, mut stray) in all {
+            let is_online = || self.log_dirs.directories().iter().any(|dir| dir.online && path.parent() == Some(&dir.path));
+            let rate = || rate().filter(|_| is_online());
             let (shown, doomed, before) = (path.display(), path.clone(), stray.proof.end);
             match self.judge(&path, &mut stray, &rate).await.and_then(|()| rate().ok_or(Kept::Stopped)) {
                 Ok(_) => match spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
@@ -244,7 +246,9 @@ impl Replicas {
             return Err(for_good("the leader's log begins after its last record, so the two cannot be compared"));
         }
         self.compare(&segments, stray, (&connection, start), rate).await?;
-        // A comparison can take hours. This also shows that the leader still runs and leads.
+        // A comparison can take hours, in which the start and the retention may change. This also shows
+        // that the leader still runs and leads.
+        stray.expired = (0, 0);
         self.explained_start(&segments, stray, (&connection, leader_epoch)).await?;
         self.check_proof(stray)
     }
