@@ -148,7 +148,7 @@ impl Cause {
             Cause::Unreadable => ("unreadable", "the topic's configs cannot be read", "use a login that has DescribeConfigs on it"),
             Cause::Refused => ("refused", "the last try has failed", "it is tried again after a minute"),
             Cause::Resting => ("resting", "a partition moves at most once in 6 hours", ""),
-            Cause::Excluded => ("excluded", "balancer.exclude.topics matches the topic", ""),
+            Cause::Excluded => ("excluded", "the topic is excluded", ""),
             Cause::NoBroker => ("noBroker", "no other broker can take a replica", "add a broker, or uncordon one"),
             Cause::NoRoom => ("noRoom", "no other volume has enough room", "add space or a broker, or lower retention"),
             Cause::OtherFiles => ("otherFiles", "files other than replicas fill it", "delete them, or add space"),

@@ -74,13 +74,13 @@ impl Rules {
     }
 }
 
-/// Returns one regular expression for a list of them. No topic has a comma in its name, so only
+/// Splits a list of regular expressions for topics. No topic has a comma in its name, so only
 /// those of a count such as `{1,3}` stay.
-pub fn excluded_topics(list: &str) -> String {
+pub fn excluded_topics(list: &str) -> Vec<&str> {
     let mut is_in_count = false;
     let parts = list.split(|character| {
         is_in_count = character == '{' || (is_in_count && character != '}');
         character == ',' && !is_in_count
     });
-    parts.map(str::trim).collect::<Vec<_>>().join("|")
+    parts.map(str::trim).collect()
 }

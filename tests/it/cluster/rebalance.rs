@@ -36,7 +36,7 @@ async fn a_skew_is_seen_and_evened_out_across_an_interruption() {
     assert!(!done(&cluster, "ottla cluster rebalance --dry-run --leaders-only").contains("even out bytes"));
     let excluding = done(&cluster, "ottla cluster rebalance --dry-run --exclude-topics x,l.{1,4} --output json");
     assert_eq!(serde_json::from_str::<Value>(&excluding).expect("JSON")["plan"]["moves"], json!([]), "{excluding}");
-    refused(&cluster, "ottla cluster rebalance --exclude-topics lar", "--exclude-topics matches no topic");
+    refused(&cluster, "ottla cluster rebalance --exclude-topics lar", "'lar' matches no topic");
     refused(&cluster, "ottla cluster rebalance --exclude-topics *", "--exclude-topics: ");
     refused(&cluster, "ottla cluster rebalance", "add --yes");
 

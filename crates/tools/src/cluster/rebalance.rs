@@ -42,7 +42,8 @@ pub(super) struct Request {
     throttle: u64,
     is_leaders_only: bool,
     ignores_racks: bool,
-    excluded: Option<Pattern>,
+    /// The expressions of `--exclude-topics`, each with its text.
+    excluded: Vec<(String, Pattern)>,
     is_dry_run: bool,
     /// `None` without `--continuous`.
     timers: Option<Timers>,
@@ -63,12 +64,14 @@ impl Request {
             Some(..=0) => return Err(Usage::new("--throttle must be above 0")),
             rate => rate.map_or(DEFAULT_THROTTLE, i64::unsigned_abs),
         };
-        let excluded = options.value("exclude-topics")?.map(|list| Pattern::whole(&excluded_topics(list))).transpose();
+        let compile =
+            |text: &str| Ok((text.to_owned(), Pattern::whole(text).map_err(|error| Usage(format!("--exclude-topics: {error}")))?));
+        let excluded = options.value("exclude-topics")?.into_iter().flat_map(excluded_topics).map(compile).collect::<Result<_, Usage>>()?;
         Ok(Request {
             throttle,
             is_leaders_only: options.has("leaders-only"),
             ignores_racks: options.has("disable-rack-aware"),
-            excluded: excluded.map_err(|error| Usage(format!("--exclude-topics: {error}")))?,
+            excluded,
             is_dry_run: options.has("dry-run"),
             timers: options.has("continuous").then_some(timers),
         })
@@ -86,8 +89,9 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request)
         session.warn("this user may not describe all topics; the others are neither counted nor mended");
     }
     let survey = Survey::new(request, session.wait_limit());
-    if request.excluded.is_some() && !admin.list_topics().await?.iter().any(|it| survey.excludes(&it.name)) {
-        session.warn("--exclude-topics matches no topic; each expression must match a whole name, as 'orders-.*' does");
+    let topics = if request.excluded.is_empty() { Vec::new() } else { admin.list_topics().await? };
+    for (text, _) in request.excluded.iter().filter(|(_, pattern)| !topics.iter().any(|it| pattern.is_match(&it.name).unwrap_or(true))) {
+        session.warn(format_args!("--exclude-topics: '{text}' matches no topic; it must match a whole name, as 'orders-.*' does"));
     }
     match request.timers {
         None => once(session, admin, request, survey, throttles).await,

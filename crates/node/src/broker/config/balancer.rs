@@ -50,7 +50,7 @@ impl BalancerConfig {
         let BalancerConfig { rules, timers, bytes_per_second, .. } = BalancerConfig::default();
         let chosen = text(mode).map_or(Some(rules.mode), |text| Mode::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(text)));
         let is_paused = text(paused).map_or(Ok(false), |text| text.to_ascii_lowercase().parse());
-        let excluded = text(exclude).filter(|text| !text.is_empty()).map(|text| Pattern::whole(&excluded_topics(text)));
+        let excluded = text(exclude).filter(|text| !text.is_empty()).map(|text| Pattern::whole(&excluded_topics(text).join("|")));
         Ok(BalancerConfig {
             rules: Rules {
                 mode: chosen.ok_or_else(|| invalid(mode, "expected off, advise, heal or balance"))?,

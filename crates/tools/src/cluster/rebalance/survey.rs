@@ -51,7 +51,7 @@ const UNREADABLE: Rules = Rules { min_isr: 0, is_tiered: false, unthrottled: Som
 pub(super) struct Survey {
     began: Instant,
     ignores_racks: bool,
-    excluded: Option<Pattern>,
+    excluded: Vec<Pattern>,
     answer_within: Duration,
     rules: BTreeMap<String, Rules>,
     meter: Meter,
@@ -70,7 +70,7 @@ impl Survey {
         Survey {
             began,
             ignores_racks: request.ignores_racks,
-            excluded: request.excluded.clone(),
+            excluded: request.excluded.iter().map(|(_, pattern)| pattern.clone()).collect(),
             answer_within,
             rules: BTreeMap::new(),
             meter: Meter::default(),
@@ -79,8 +79,8 @@ impl Survey {
         }
     }
 
-    pub(super) fn excludes(&self, topic: &str) -> bool {
-        self.excluded.as_ref().is_some_and(|pattern| pattern.is_match(topic).unwrap_or(true))
+    fn excludes(&self, topic: &str) -> bool {
+        self.excluded.iter().any(|pattern| pattern.is_match(topic).unwrap_or(true))
     }
 
     /// Returns the time for the balancer.
