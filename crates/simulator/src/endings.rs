@@ -6,6 +6,7 @@ pub(crate) enum Cause {
     DiskFault,
     /// Any fault can keep a starting broker from a controller.
     NoController,
+    FullController,
     SecondProcess,
     WrongFormat,
     DamagedMetadata,
@@ -21,6 +22,7 @@ pub(crate) const ENDINGS: &[(&str, Cause)] = &[
     ("Input/output error", Cause::DiskFault),
     ("No space left on device", Cause::DiskFault),
     ("no active controller could be reached", Cause::NoController),
+    ("the active controller has no space", Cause::FullController),
     ("has the same node.id", Cause::SecondProcess),
     ("is damaged or incomplete at offset", Cause::DamagedMetadata),
     ("without --standalone", Cause::WrongFormat),

@@ -25,6 +25,8 @@ pub(crate) struct Life {
     pub(crate) wakes_at_ns: Option<u64>,
     /// The places of the disks that had a fault during this life.
     pub(crate) bad_disks: BTreeSet<usize>,
+    /// Whether a disk of any machine was full during this life.
+    pub(crate) has_met_full_disk: bool,
     /// The damage that its files had at some time during this life.
     pub(crate) damage: Vec<Rc<Damage>>,
     /// The operator has put a segment back under it.

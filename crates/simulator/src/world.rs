@@ -146,6 +146,9 @@ impl<'a> World<'a> {
         self.tell("fault", &format!("disk {place} of node {} is {health:?}", self.machines[index].host));
         self.kernel.set_health(self.machines[index].disks[place], health);
         self.machines[index].life.iter_mut().for_each(|life| life.bad_disks.extend([place]));
+        for life in self.machines.iter_mut().filter_map(|machine| machine.life.as_mut()) {
+            life.has_met_full_disk |= matches!(health, Health::Full(_));
+        }
         self.witness.stopped_cleanly.remove(&self.machines[index].id());
     }
 
@@ -162,7 +165,10 @@ impl<'a> World<'a> {
         let arguments = ["serve", "--config", "server.properties"].map(str::to_owned).to_vec();
         let process = self.spawn(host, &self.programs.ottla, directory, arguments, self.plan.max_open_files)?;
         let damage = self.machines[index].damage.iter().filter(|damage| damage.is_there()).cloned().collect();
-        self.machines[index].life = Some(Life { process, bad_disks: self.bad_disks(index), damage, ..Default::default() });
+        let has_met_full_disk =
+            self.machines.iter().flat_map(|it| &it.disks).any(|disk| matches!(self.kernel.disks[*disk].health, Health::Full(_)));
+        self.machines[index].life =
+            Some(Life { process, bad_disks: self.bad_disks(index), has_met_full_disk, damage, ..Default::default() });
         self.machines[index].node().iter().for_each(|node| self.witness.starts(node));
         self.begins(index, Work::Start);
         Ok(())
@@ -437,6 +443,7 @@ impl<'a> World<'a> {
                 Cause::DiskFault => !life.bad_disks.is_empty(),
                 Cause::DamagedMetadata => life.had_damaged_metadata(),
                 Cause::NoController => !life.is_ready,
+                Cause::FullController => !life.is_ready && life.has_met_full_disk,
                 // A controller that has just become active gives one more session to a process that
                 // was killed, or that stopped while it was cut off.
                 Cause::SecondProcess => has_twin || (!life.is_ready && (is_unfenced || !self.witness.stopped_cleanly.contains(&id))),

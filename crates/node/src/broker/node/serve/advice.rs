@@ -69,6 +69,12 @@ pub(super) fn explained(error: StartError) -> anyhow::Error {
                  start most of the controllers, and check that their directories have the same cluster.id in {META_PROPERTIES}"
             );
         }
+        StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::KafkaStorageError }) => {
+            return anyhow::anyhow!(
+                "the active controller has no space for this broker's registration; make space on the disk of its metadata log, and start \
+                 this broker again"
+            );
+        }
         StartError::Quorum(QuorumError::Snapshot(damaged @ SnapshotFileError::Malformed { path, .. })) => {
             return anyhow::anyhow!(
                 "{damaged}; put this snapshot back from a backup. If other nodes are controllers, this one can instead fetch the \
@@ -140,6 +146,12 @@ mod tests {
     fn a_controller_that_is_not_active_yet_counts_as_not_reached() {
         let error = StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::NotController });
         assert!(explained(error).to_string().starts_with("no active controller could be reached"));
+    }
+
+    #[test]
+    fn a_controllers_full_disk_is_named() {
+        let error = StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::KafkaStorageError });
+        assert!(explained(error).to_string().starts_with("the active controller has no space"));
     }
 
     #[test]
