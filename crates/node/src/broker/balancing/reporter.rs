@@ -71,10 +71,11 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
         match answer {
             Ok(None) => {}
             Ok(Some(order)) => {
-                let _ = timeout(METADATA_WITHIN, broker.metadata.wait_for(|image| image.provenance.offset >= order.metadata_offset)).await;
-                deletes_strays.send_replace(order.deletes_strays);
+                let caught_up = broker.metadata.wait_for(|image| image.provenance.offset >= order.metadata_offset);
+                let lags = timeout(METADATA_WITHIN, caught_up).await.is_err();
+                deletes_strays.send_replace(order.deletes_strays && !lags);
                 let broker = Arc::clone(broker);
-                report = spawn_blocking(move || carry_out(&broker, order)).await.ok();
+                report = spawn_blocking(move || carry_out(&broker, order, lags)).await.ok();
             }
             Err(ErrorCode::UnsupportedVersion) => std::future::pending().await,
             // The heartbeats tell the log of trouble with the controller.
@@ -83,9 +84,9 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
     }
 }
 
-fn carry_out(broker: &Broker, order: Order) -> Report {
-    // Without the metadata, a move would begin without its throttle.
-    let (mut error_codes, lags) = (Vec::new(), broker.image().provenance.offset < order.metadata_offset);
+/// `lags` says that the broker lacks the order's metadata, so a move would begin without its throttle.
+fn carry_out(broker: &Broker, order: Order, lags: bool) -> Report {
+    let mut error_codes = Vec::new();
     for (name, path) in &order.directories {
         let name = TopicPartition::new(&*name.topic, name.partition);
         error_codes

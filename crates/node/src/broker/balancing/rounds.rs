@@ -161,7 +161,7 @@ impl Rounds {
     /// Runs one round, and returns the time until the next.
     async fn round(&mut self) -> Result<Duration, String> {
         let running = self.node.image().cluster.brokers.values().filter(|it| it.is_active()).map(|it| (it.id, Vec::new())).collect();
-        let reports = Arc::new(self.ask(running, self.config.rules.acts()).await);
+        let reports = Arc::new(self.ask(running).await);
         let Round { cancel, take_back, begin, elect, events, do_others_move } = self.decide(Arc::clone(&reports)).await?;
         self.journal.tell(events, self.config.rules);
         let changes = !(cancel.is_empty() && begin.is_empty() && elect.is_empty());
@@ -205,9 +205,9 @@ impl Rounds {
         Ok(round)
     }
 
-    async fn ask(&self, orders: BTreeMap<i32, Vec<(Name, String)>>, deletes_strays: bool) -> BTreeMap<i32, Report> {
+    async fn ask(&self, orders: BTreeMap<i32, Vec<(Name, String)>>) -> BTreeMap<i32, Report> {
         let metadata_offset = self.node.image().provenance.offset;
-        self.node.balancer_desk.ask(orders, deletes_strays, metadata_offset).await
+        self.node.balancer_desk.ask(orders, self.config.rules.acts(), metadata_offset).await
     }
 
     async fn step(&self, step: BalancerStep) -> Result<BalancerOutcome, String> {
@@ -237,7 +237,7 @@ impl Rounds {
         let mut orders = BTreeMap::<i32, Vec<(Name, String)>>::new();
         replicas.into_iter().for_each(|(name, id, path)| orders.entry(id).or_default().push((name, path)));
         if !orders.is_empty() {
-            self.ask(orders, false).await;
+            self.ask(orders).await;
         }
     }
 
@@ -263,7 +263,7 @@ impl Rounds {
                 }
             }
         }
-        let reports = if orders.is_empty() { BTreeMap::new() } else { self.ask(orders.clone(), false).await };
+        let reports = if orders.is_empty() { BTreeMap::new() } else { self.ask(orders.clone()).await };
         for (id, directories) in orders {
             for (at, (name, path)) in directories.into_iter().enumerate() {
                 // A broker that has no replica yet says so, and remembers the directory for it. One that is

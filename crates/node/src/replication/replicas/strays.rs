@@ -3,8 +3,8 @@
 //! filled again, so the balancer has them deleted.
 //!
 //! Invariant: a stray is deleted only if this process has set it aside, all replicas of its partition are
-//! in sync, and their leader has shown its last batch and each other one that has not expired. Neither the
-//! leader nor the ISR has changed from the first of those batches until the deletion.
+//! in sync, and their leader has shown its last batch and each other one that has not expired. It has
+//! done so in one pass, without a pause and without a change of the leader or the ISR.
 //! After a crash the high watermark is too old to say which records were acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,7 @@ use crate::common::uuid::Uuid;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
 use crate::protocol::batch::LOG_OVERHEAD;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::FetchResponse;
+use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::replication::peer_offsets::{end_of_epoch, list_offset};
 use crate::replication::stray_comparison::{Place, count_same, has_expired, read_piece, segments, skip_expired};
 use crate::storage::fs;
@@ -40,6 +40,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const NOTEWORTHY_TRIES: u32 = 5;
 /// The log gives each reason once, and so many at most.
 const MOST_REASONS: usize = 10;
+/// How often an interrupted comparison begins again.
+const MOST_RESTARTS: u32 = 5;
+const REFETCH_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 struct Replaced {
@@ -48,19 +51,18 @@ struct Replaced {
     /// The epoch of the last record and the offset after it, if there is one.
     last: Option<(Option<i32>, i64)>,
     log_start_offset: i64,
-    /// The batches before this place have expired.
-    expired: Place,
-    proof: Proof,
+    progress: Progress,
+    restarts: u32,
     vain_tries: u32,
     /// The reasons that the log has given for keeping it.
     told: BTreeSet<String>,
 }
 
 /// How far the comparison has come.
-#[derive(Clone, Copy, Default)]
-struct Proof {
-    /// It holds only in this epoch. A replica that has been away may have lost records.
-    partition_epoch: i32,
+#[derive(Clone, Copy, Default, PartialEq)]
+struct Progress {
+    /// The batches before this place have expired.
+    expired: Place,
     /// The leader has shown the records from its log start to this offset.
     end: i64,
     /// Where the comparison reads on.
@@ -112,6 +114,20 @@ fn records_in(response: FetchResponse) -> Result<Bytes, Kept> {
     }
 }
 
+/// Asks again after an empty response, because a read from a bucket can outlast a fetch.
+async fn fetch(leader: &Connection, request: &FetchRequest) -> Result<Bytes, Kept> {
+    let fetching = async {
+        loop {
+            let records = records_in(in_time(leader.send(request)).await?)?;
+            if !records.is_empty() {
+                return Ok(records);
+            }
+            sleep(REFETCH_PAUSE).await;
+        }
+    };
+    timeout(PATIENCE, fetching).await.unwrap_or_else(|_| Ok(Bytes::new()))
+}
+
 /// Waits as long as `bytes` take at the rate, which may change meanwhile.
 async fn pace(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
     while bytes > 0 {
@@ -153,8 +169,8 @@ impl Replicas {
                         topic_id,
                         last,
                         log_start_offset: log.log_start_offset(),
-                        expired: (0, 0),
-                        proof: Proof::default(),
+                        progress: Progress::default(),
+                        restarts: 0,
                         vain_tries: 0,
                         told: BTreeSet::new(),
                     },
@@ -188,7 +204,7 @@ impl Replicas {
         for (path, mut stray) in all {
             let is_online = || self.log_dirs.directories().iter().any(|dir| dir.online && path.parent() == Some(&dir.path));
             let rate = || rate().filter(|_| is_online());
-            let (shown, doomed, before) = (path.display(), path.clone(), stray.proof.end);
+            let (shown, doomed, before) = (path.display(), path.clone(), stray.progress.end);
             match self.judge(&path, &mut stray, &rate).await.and_then(|()| rate().ok_or(Kept::Stopped)) {
                 Ok(_) => match spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
                     Ok(()) => info!("deleted {shown}, because other brokers have replaced this replica (balancer.mode)"),
@@ -196,7 +212,7 @@ impl Replicas {
                 },
                 Err(Kept::ForGood(reason)) => warn!("{shown} stays, because {reason}"),
                 Err(kept) => {
-                    stray.vain_tries = if stray.proof.end > before { 0 } else { stray.vain_tries };
+                    stray.vain_tries = if stray.progress.end > before { 0 } else { stray.vain_tries };
                     if let Kept::ForNow(reason) = kept {
                         stray.vain_tries = stray.vain_tries.saturating_add(1);
                         if stray.vain_tries >= NOTEWORTHY_TRIES && stray.told.len() < MOST_REASONS && stray.told.insert(reason.clone()) {
@@ -219,20 +235,30 @@ impl Replicas {
         if is_whole { Ok(partition) } else { Err(Kept::ForNow("not all replicas of its partition are in sync".to_owned())) }
     }
 
-    fn check_proof(&self, stray: &Replaced) -> Result<(), Kept> {
-        let holds = self.whole_partition(stray)?.partition_epoch == stray.proof.partition_epoch;
+    fn check_unchanged(&self, stray: &Replaced, partition_epoch: i32) -> Result<(), Kept> {
+        let holds = self.whole_partition(stray)?.partition_epoch == partition_epoch;
         if holds { Ok(()) } else { Err(Kept::ForNow("the leader or the replicas of its partition keep changing".to_owned())) }
     }
 
     async fn judge(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
+        if stray.progress != Progress::default() {
+            // The cluster may have lost what an earlier try has seen. Going on from there only spares it the
+            // same fetches for as long as something holds the comparison up.
+            self.compare_rest(path, stray, rate).await?;
+            (stray.progress, stray.restarts) = (Progress::default(), stray.restarts + 1);
+            if stray.restarts > MOST_RESTARTS {
+                return Err(Kept::ForGood("its comparison with the leader is interrupted again and again".to_owned()));
+            }
+        }
+        self.compare_rest(path, stray, rate).await
+    }
+
+    async fn compare_rest(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
         rate().ok_or(Kept::Stopped)?;
         let for_good = |reason: &str| Kept::ForGood(reason.to_owned());
         let PartitionRegistration { leader, leader_epoch, partition_epoch, .. } = *self.whole_partition(stray)?;
         let Some((epoch, end)) = stray.last else { return Ok(()) };
         let epoch = epoch.ok_or_else(|| for_good("its records have no leader epoch by which to compare them"))?;
-        if stray.proof.partition_epoch != partition_epoch {
-            stray.proof = Proof { partition_epoch, ..Proof::default() };
-        }
         let connection = in_time(self.fetchers().ok_or(Kept::Stopped)?.spare_connection(leader)).await?;
         // Most strays that must stay are found here, without a fetch.
         let found = in_time(end_of_epoch(&connection, &stray.name, (self.host.broker_id, leader_epoch), epoch)).await?;
@@ -245,12 +271,12 @@ impl Replicas {
         if start >= end {
             return Err(for_good("the leader's log begins after its last record, so the two cannot be compared"));
         }
-        self.compare(&segments, stray, (&connection, start), rate).await?;
+        self.compare(&segments, stray, (&connection, partition_epoch, start), rate).await?;
         // A comparison can take hours, in which the start and the retention may change. This also shows
         // that the leader still runs and leads.
-        stray.expired = (0, 0);
+        stray.progress.expired = (0, 0);
         self.explained_start(&segments, stray, (&connection, leader_epoch)).await?;
-        self.check_proof(stray)
+        self.check_unchanged(stray, partition_epoch)
     }
 
     /// Returns where the leader's log begins, if all that the stray has before it has expired.
@@ -262,10 +288,10 @@ impl Replicas {
     ) -> Result<i64, Kept> {
         let (_, start) = in_time(list_offset(leader, &stray.name, self.host.broker_id, leader_epoch, EARLIEST_TIMESTAMP)).await?;
         let (config, now_ms) = ((self.log_configs)(&self.image(), &stray.name.topic), self.host.clock.now_ms());
-        let (segments, place, starts) = (Arc::clone(segments), stray.expired, (stray.log_start_offset, start));
+        let (segments, place, starts) = (Arc::clone(segments), stray.progress.expired, (stray.log_start_offset, start));
         let place = read_stray(move || skip_expired(&segments, place, starts, |header| has_expired(header, &config, now_ms))).await?;
         let early = || Kept::ForGood(format!("the leader's log begins at offset {start}, after records that are within retention.ms"));
-        stray.expired = place.ok_or_else(early)?;
+        stray.progress.expired = place.ok_or_else(early)?;
         Ok(start)
     }
 
@@ -274,29 +300,30 @@ impl Replicas {
         &self,
         segments: &Arc<Vec<PathBuf>>,
         stray: &mut Replaced,
-        (leader, start): (&Connection, i64),
+        (leader, partition_epoch, start): (&Connection, i32, i64),
         rate: &impl Fn() -> Option<u64>,
     ) -> Result<(), Kept> {
         loop {
-            let (segments, place) = (Arc::clone(segments), stray.proof.piece.max(stray.expired));
+            let (segments, place) = (Arc::clone(segments), stray.progress.piece.max(stray.progress.expired));
             let Some((headers, next)) = read_stray(move || read_piece(&segments, place)).await? else { return Ok(()) };
-            let from = stray.proof.end.max(stray.log_start_offset).max(start);
+            let from = stray.progress.end.max(stray.log_start_offset).max(start);
             let mut own = &headers[headers.partition_point(|header| header.next_offset() <= from)..];
             while let Some(first) = own.first() {
                 rate().ok_or(Kept::Stopped)?;
-                self.check_proof(stray)?;
+                self.check_unchanged(stray, partition_epoch)?;
                 let max_bytes = own.iter().fold(0_i32, |sum, header| sum.saturating_add(header.length).saturating_add(LOG_OVERHEAD as i32));
                 let request = self.debugging_fetch(stray.topic_id, stray.name.partition, first.base_offset.max(start), max_bytes);
-                let records = records_in(in_time(leader.send(&request)).await?)?;
+                let records = fetch(leader, &request).await?;
                 let lacks =
                     |offset| Kept::ForGood(format!("the leader lacks its batch at offset {offset}, or has compacted or damaged it"));
                 let (same, rest) = own.split_at(count_same(own, &records).map_err(lacks)?);
-                let last =
-                    same.last().ok_or_else(|| Kept::ForNow("the leader sends no records; see the default client quotas".to_owned()))?;
-                (stray.proof.end, own) = (last.next_offset(), rest);
+                let last = same.last().ok_or_else(|| {
+                    Kept::ForNow("the leader sends no records in time; see its bucket and the default client quotas".to_owned())
+                })?;
+                (stray.progress.end, own) = (last.next_offset(), rest);
                 pace(records.len() as u64, rate).await?;
             }
-            stray.proof.piece = next;
+            stray.progress.piece = next;
         }
     }
 }
