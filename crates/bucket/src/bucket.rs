@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::OnceCell;
 
-use crate::error::{Error, ErrorKind, Result, invalid};
+use crate::error::{Error, ErrorKind, LATE_CONFLICT, Result, invalid};
 use crate::store::{Condition, Object, Store, Version};
 use crate::upload::Upload;
 
@@ -180,7 +180,8 @@ impl Bucket {
         self.put_if(key, "2".into(), first.clone()).await?;
         for outdated in [Condition::Absent, first] {
             match self.put_if(key, "3".into(), outdated).await {
-                Err(error) if error.kind == ErrorKind::Conflict => {}
+                // A store that refuses the second attempt would also have refused the first.
+                Err(error) if error.kind == ErrorKind::Conflict || error.reason() == LATE_CONFLICT => {}
                 other => return other.map(|_| false),
             }
         }

@@ -5,6 +5,9 @@ use ottla_wire::common::inert;
 /// The most characters of a server's text that a message repeats.
 const MAX_EXCERPT: usize = 400;
 
+/// The reason of a write whose condition has failed after an attempt without an answer.
+pub(crate) const LATE_CONFLICT: &str = "the object has changed, perhaps by an attempt of this write whose answer was lost";
+
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

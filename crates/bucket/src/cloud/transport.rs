@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::part_crcs::{self, PartCrcs};
 use super::threads;
 use crate::buffers::Buffer;
-use crate::error::{Answer, Error, ErrorKind, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
+use crate::error::{Answer, Error, ErrorKind, LATE_CONFLICT, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
 use crate::settings::Settings;
 
 /// The limit of a response that is not an object.
@@ -187,7 +187,7 @@ impl Shared {
                     return Err(error);
                 }
                 Err(Failure::Final(error)) if error.kind == ErrorKind::Conflict && failures > 0 => {
-                    return Err(unavailable("the object has changed, perhaps by an attempt of this write whose answer was lost"));
+                    return Err(unavailable(LATE_CONFLICT));
                 }
                 Err(Failure::Final(error)) => return Err(error),
                 Err(Failure::MayPass(error)) => error,

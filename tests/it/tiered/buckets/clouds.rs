@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use ottla_bucket::{Condition, ErrorKind};
@@ -58,6 +59,18 @@ async fn a_server_that_refuses_conditions_gets_the_object_without_one() {
         Mock::start(|request| if request.contains("if-none-match") { refusal(501, "NotImplemented") } else { response(200, EMPTY_LIST) });
     mock.bucket(S3).try_put("plan", "1".into(), Condition::Absent).await.unwrap();
     assert_eq!((mock.count(&["PUT /b/plan"]), mock.count(&["PUT /b/plan", "if-none-match"])), (2, 1));
+}
+
+#[tokio::test]
+async fn the_probe_takes_a_refusal_at_the_second_attempt_for_one() {
+    let writes = AtomicUsize::new(0);
+    let mock = Mock::start(move |request| match request.starts_with("PUT").then(|| writes.fetch_add(1, Ordering::Relaxed)) {
+        None | Some(0 | 1) => response(200, EMPTY_LIST),
+        Some(3) => refusal(503, "SlowDown"),
+        Some(_) => refusal(412, "PreconditionFailed"),
+    });
+    assert_eq!(mock.bucket(S3).honours_conditions().await, Ok(true));
+    assert_eq!(mock.count(&["PUT", "ottla-probe"]), 5);
 }
 
 #[tokio::test]
