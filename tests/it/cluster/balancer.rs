@@ -200,6 +200,8 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
     for id in [1, 2] {
         overwrite(&cluster.dir.path().join(format!("data-{id}/rotten-0/00000000000000000000.log")), 1000, b"y");
     }
+    // The brokers are no clients.
+    done(&cluster, "kafka-configs --alter --entity-type clients --entity-default --add-config consumer_byte_rate=1000");
     cluster.start_nodes(&[3]);
     let strays = || {
         let names = std::fs::read_dir(cluster.dir.path().join("data-3")).expect("listed").flatten().map(|it| it.file_name());

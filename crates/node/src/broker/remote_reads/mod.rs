@@ -196,7 +196,9 @@ impl RemoteReads {
         if matches!(outcome, Err(ErrorCode::KafkaStorageError)) {
             sleep(PAUSE).await;
         }
-        let is_kept = || outcome.is_ok() && ended.elapsed() < KEPT_FOR && reads.upgrade().is_some_and(|reads| reads.has_room());
+        // A result that is kept is a cache too.
+        let may_stay = outcome.is_ok() && !job.place.skips_cache;
+        let is_kept = || may_stay && ended.elapsed() < KEPT_FOR && reads.upgrade().is_some_and(|reads| reads.has_room());
         while timeout(PAUSE, job.collected.notified()).await.is_err() && is_kept() {}
         if let Some(reads) = reads.upgrade() {
             lock(&reads.jobs).remove(&job.place);

@@ -115,9 +115,10 @@ fn records_in(response: FetchResponse) -> Result<Bytes, Kept> {
 }
 
 /// Asks again after an empty response, because a read from a bucket can outlast a fetch.
-async fn fetch(leader: &Connection, request: &FetchRequest) -> Result<Bytes, Kept> {
+async fn fetch(leader: &Connection, request: &FetchRequest, rate: &impl Fn() -> Option<u64>) -> Result<Bytes, Kept> {
     let fetching = async {
         loop {
+            rate().ok_or(Kept::Stopped)?;
             let records = records_in(in_time(leader.send(request)).await?)?;
             if !records.is_empty() {
                 return Ok(records);
@@ -309,11 +310,10 @@ impl Replicas {
             let from = stray.progress.end.max(stray.log_start_offset).max(start);
             let mut own = &headers[headers.partition_point(|header| header.next_offset() <= from)..];
             while let Some(first) = own.first() {
-                rate().ok_or(Kept::Stopped)?;
                 self.check_unchanged(stray, partition_epoch)?;
                 let max_bytes = own.iter().fold(0_i32, |sum, header| sum.saturating_add(header.length).saturating_add(LOG_OVERHEAD as i32));
                 let request = self.debugging_fetch(stray.topic_id, stray.name.partition, first.base_offset.max(start), max_bytes);
-                let records = fetch(leader, &request).await?;
+                let records = fetch(leader, &request, rate).await?;
                 let lacks =
                     |offset| Kept::ForGood(format!("the leader lacks its batch at offset {offset}, or has compacted or damaged it"));
                 let (same, rest) = own.split_at(count_same(own, &records).map_err(lacks)?);
