@@ -204,10 +204,14 @@ class Suite:
 
     @made_once
     def node_packages(self, folder: str) -> str:
-        """Installs the package.json in this folder of tests/interop/clients, and returns where."""
+        """Installs the npm packages that this folder of tests/interop/clients locks, and returns where."""
         self.need("npm", "node")
-        words = ["npm", "install", "--silent", "--ignore-scripts", "--prefix"]
-        return self.installed(f"{folder}/package.json", lambda place: sh(*words, place))
+
+        def install(place: Path) -> None:
+            shutil.copy(Path(HERE, "clients", folder, "package.json"), place)
+            sh("npm", "ci", "--loglevel=error", "--no-audit", "--ignore-scripts", cwd=place)
+
+        return self.installed(f"{folder}/package-lock.json", install)
 
     @made_once
     def jars(self, folder: str) -> str:
