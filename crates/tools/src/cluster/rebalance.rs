@@ -79,20 +79,20 @@ impl Request {
 }
 
 pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
+    let topics = admin.list_topics().await?;
     // With `--leaders-only`, the copies of an interrupted run count as somebody else's.
     let mut throttles = Throttles::default();
     if !request.is_leaders_only {
-        let topics = admin.list_topics().await?;
         throttles = Throttles::of_rebalancing(admin, topics.iter().map(|it| it.name.as_str()).collect_set(), request.throttle).await?;
     }
     if guard::may_lack_topics(admin).await {
         session.warn("this user may not describe all topics; the others are neither counted nor mended");
     }
     let survey = Survey::new(request, session.wait_limit());
-    let topics = if request.excluded.is_empty() { Vec::new() } else { admin.list_topics().await? };
     for (text, _) in request.excluded.iter().filter(|(_, pattern)| !topics.iter().any(|it| pattern.is_match(&it.name).unwrap_or(true))) {
         session.warn(format_args!("--exclude-topics: '{text}' matches no topic; it must match a whole name, as 'orders-.*' does"));
     }
+    drop(topics);
     match request.timers {
         None => once(session, admin, request, survey, throttles).await,
         Some(timers) => continuously(session, admin, request, timers, survey, throttles).await,

@@ -1,13 +1,14 @@
 //! Shows how much of a plan was copied and how much time is left: as a bar on a terminal, and else
 //! as a line for each change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration, ProgressBar, ProgressStyle};
 use tokio::time::Instant;
 
 use crate::client::admin::TopicPartitionReplica;
+use crate::common::topic_partition::TopicPartition;
 use crate::session::Session;
 
 /// The size of a new replica in bytes: the part that was copied, and the total.
@@ -68,6 +69,12 @@ impl Progress {
         }
     }
 
+    /// Takes partitions out of the plan, so that they do not count as complete.
+    pub(crate) fn give_up(&mut self, partitions: &BTreeSet<TopicPartition>) {
+        self.partitions = self.partitions.saturating_sub(partitions.len());
+        self.copies.retain(|replica, _| !partitions.contains(&replica.topic_partition));
+    }
+
     fn sum(&self) -> Copied {
         self.copies.values().fold(Copied::default(), |sum, copy| Copied { done: sum.done + copy.done, total: sum.total + copy.total })
     }
@@ -102,7 +109,6 @@ impl Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::topic_partition::TopicPartition;
 
     const MIB: u64 = 1 << 20;
 
@@ -126,5 +132,14 @@ mod tests {
         assert_eq!(progress.text(), "1 of 2 partitions, 40.00 MiB of 120.00 MiB, 10.00 MiB/s, 8s left");
         progress.update(0, copies(&[]), Duration::from_secs(8));
         assert_eq!(progress.text(), "2 of 2 partitions, 120.00 MiB of 120.00 MiB");
+    }
+
+    #[test]
+    fn a_move_that_was_given_up_is_not_complete() {
+        let mut progress = Progress::of(2);
+        progress.update(2, copies(&[(0, 10, 100), (1, 10, 20)]), Duration::ZERO);
+        progress.give_up(&[TopicPartition::new("t", 0)].into());
+        progress.update(0, copies(&[]), Duration::from_secs(1));
+        assert_eq!(progress.text(), "1 of 1 partitions, 20.00 MiB of 20.00 MiB");
     }
 }

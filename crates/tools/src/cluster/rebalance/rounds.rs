@@ -293,6 +293,7 @@ impl Rounds {
             self.given_up.extend(all.iter().cloned());
             self.failed += if matches!(cause, Cause::Deleted | Cause::Returned(_)) { 0 } else { moves.len() };
         }
+        self.progress.give_up(&moves.iter().map(|it| topic_partition(&it.name)).collect_set());
         let others = if moves.len() > 1 { format!(" and {} more", moves.len() - 1) } else { String::new() };
         self.warn(session, "givenUp", json!({"moves": all}), &format!("gave up the move of {}{others}, because {why}", first.name))
     }
