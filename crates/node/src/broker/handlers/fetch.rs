@@ -82,8 +82,9 @@ struct Limits {
     /// The reader is a follower, and has the right to be one.
     is_privileged: bool,
     /// The reader is a broker that repairs its log or compares a stray, which needs the right of a follower.
-    /// No client quota holds it back.
-    repairs: bool,
+    is_peer: bool,
+    /// The reader is neither a follower nor such a peer, so the ACLs of topics and the client quotas apply.
+    is_client: bool,
     /// The client can read from followers.
     reads_followers: bool,
     /// The rack and listener of a client that wants to read from a replica in its rack.
@@ -132,8 +133,9 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
     let follower = (replica_id >= 0).then_some((replica_id, broker_epoch));
     ctx.connection.set_fetches_as_follower(follower.is_some());
     let is_privileged = follower.is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
-    let repairs = replica_id == DEBUGGING_REPLICA && broker_epoch >= 0 && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
-    if is_privileged || repairs {
+    let is_peer = replica_id == DEBUGGING_REPLICA && broker_epoch >= 0 && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
+    let is_client = follower.is_none() && !is_peer;
+    if is_privileged || is_peer {
         ctx.exempt_from_quotas();
     }
     let owner = broker.access(ctx).is_restricted().then(|| Arc::clone(&ctx.principal));
@@ -156,7 +158,7 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
     let terms = SessionTerms { uses_topic_ids: by_id, is_privileged, owner, viewpoint };
     let context = broker.fetch_sessions.open(request.session_id, request.session_epoch, terms, requested, &forgotten, now_ms)?;
     let max_bytes = usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
-    let burst = if follower.is_none() && !repairs { broker.quotas.fetch_burst(ctx) } else { None };
+    let burst = if is_client { broker.quotas.fetch_burst(ctx) } else { None };
     let max_bytes = max_bytes.min(burst.unwrap_or(usize::MAX));
     let limits = Limits {
         max_bytes,
@@ -165,7 +167,8 @@ fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result
         isolation,
         follower,
         is_privileged,
-        repairs,
+        is_peer,
+        is_client,
         reads_followers,
         place,
     };
@@ -188,7 +191,7 @@ async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchContex
         Box::pin(remote::complete(broker, ctx, context, limits, &mut pass, &mut partitions)).await;
     }
     let Pass { results, exhausted, .. } = pass;
-    if ctx.account.is_some() && limits.follower.is_none() && !limits.repairs {
+    if ctx.account.is_some() && limits.is_client {
         let throttle_ms = broker.quotas.settle_fetch(ctx, response_bytes(&results));
         if throttle_ms > 0 {
             // The response is empty and the session does not change, so the client asks for the
@@ -292,7 +295,7 @@ fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], limits:
             }
         })
         .collect();
-    if access.is_restricted() && limits.follower.is_none() && !limits.repairs {
+    if access.is_restricted() && limits.is_client {
         deny_unreadable(access, &image, wanted, &mut partitions);
     }
     partitions

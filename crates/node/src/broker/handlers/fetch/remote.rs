@@ -40,7 +40,7 @@ pub(super) async fn complete(
     };
     let waiter = Waiter::new();
     let mut round = Round::new(reads, &waiter, limits.max_bytes);
-    round.skips_cache = limits.repairs;
+    round.skips_cache = limits.is_peer;
     let deadline = Instant::now() + round.max_wait;
     if fill(&mut round, context, partitions, limits, pass) && round.held_until().is_none() {
         return give_way(&round, ctx).await;
