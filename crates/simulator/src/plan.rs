@@ -239,6 +239,7 @@ share.coordinator.state.topic.prune.interval.ms=20000
 ";
 
 const BALANCER_SETTINGS: &str = "balancer.mode=balance
+balancer.delete.strays=true
 balancer.broker.failure.ms=4000
 balancer.skew.ms=8000";
 

@@ -139,6 +139,7 @@ fn a_setting_that_could_not_be_followed_is_refused() {
     for (config, words) in [
         ("balancer.mode=on", "expected off, advise, heal or balance"),
         ("balancer.paused=yes", "expected true or false"),
+        ("balancer.delete.strays=1", "balancer.delete.strays=1: expected true or false"),
         ("balancer.broker.failure.ms=15", "of at least 1000"),
         ("balancer.disk.max.percent=100", "from 10 to 90"),
         ("balancer.max.moves=0", "from 1 to 100"),
@@ -157,7 +158,7 @@ fn a_setting_that_could_not_be_followed_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_of_a_record() {
+async fn a_broker_that_returns_deletes_what_was_replaced_only_if_told_and_not_the_last_copy_of_a_record() {
     let mut cluster = Cluster::planned();
     // After the crash its high watermarks say nothing.
     add_property(&cluster, 3, "replica.high.watermark.checkpoint.interval.ms=3600000");
@@ -208,6 +209,11 @@ async fn a_broker_that_returns_deletes_what_was_replaced_but_not_the_last_copy_o
         let names = names.map(|name| name.to_string_lossy().into_owned()).filter(|name| name.ends_with("-stray"));
         names.map(|name| name.split('-').next().unwrap_or_default().to_owned()).collect::<BTreeSet<_>>()
     };
+    // The note counts only those that stay.
+    let all = |note: &str| note.starts_with("broker 3 has 20.") && note.ends_with("see balancer.delete.strays");
+    status(&cluster, |it| it["notes"][0].as_str().is_some_and(all));
+    assert_eq!(strays().len(), 7);
+    set(&cluster, "balancer.delete.strays=true");
     status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 14.")));
     crate::broker::hung_disks::wait_until("only the last copies are left", || {
         strays() == ["beheaded", "differs", "lost", "rotten", "trimmed"].map(str::to_owned).into()
@@ -231,7 +237,7 @@ async fn begin_comparison(meanwhile: impl AsyncFnOnce(&Cluster)) -> Cluster {
     eventually(&cluster, "kafka-topics --describe --topic slow", |said| said.contains("Replicas: 2,1\t"));
     status(&cluster, |it| it["moving"] == json!([]));
     meanwhile(&cluster).await;
-    set(&cluster, "balancer.throttle.bytes.per.second=1024");
+    set(&cluster, "balancer.delete.strays=true,balancer.throttle.bytes.per.second=1024");
     cluster.start_nodes(&[3]);
     let has_sent = |line: &str| line.contains("_bytesout_total{topic=\"slow\"}") && !line.contains("replication") && !line.ends_with(" 0");
     crate::broker::hung_disks::wait_until("the leader has shown a piece", || {

@@ -6,7 +6,7 @@ pub(super) const TIERED: &str = "remote.storage.enable";
 pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 pub(super) const TIERS_NEW_TOPICS: &str = "log.remote.storage.enable";
 
-pub(crate) const BALANCER_CONFIGS: [&str; 8] = [
+pub(crate) const BALANCER_CONFIGS: [&str; 9] = [
     "balancer.mode",
     "balancer.paused",
     "balancer.broker.failure.ms",
@@ -15,4 +15,5 @@ pub(crate) const BALANCER_CONFIGS: [&str; 8] = [
     "balancer.throttle.bytes.per.second",
     "balancer.max.moves",
     "balancer.exclude.topics",
+    "balancer.delete.strays",
 ];

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::poll::{Answer, Directory, Order, Poll, Replica, Report};
-use crate::broker::config::balancer::permitted_rate;
+use crate::broker::config::balancer::comparison_rate;
 use crate::broker::context::Broker;
 use crate::broker::controller_link::link::QuorumLeader;
 use crate::broker::handlers::{alter_replica_log_dirs, describe_log_dirs};
@@ -33,7 +33,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     // This asks other brokers and deletes files, for which no report may wait.
     let delete_strays = async {
         while last_order.changed().await.is_ok() {
-            broker.replicas.delete_replaced_strays(|| permitted_rate(&broker.image()).filter(|_| *last_order.borrow())).await;
+            broker.replicas.delete_replaced_strays(|| comparison_rate(&broker.image()).filter(|_| *last_order.borrow())).await;
         }
     };
     tokio::select! {
@@ -52,6 +52,8 @@ async fn follow_leader(broker: &Arc<Broker>, deletes_strays: &watch::Sender<bool
             has_ended = async { leader.wait_for(|now| *now != known).await.is_err() } => if has_ended { return },
             () = serve(broker, &known, deletes_strays) => {}
         }
+        // The next controller's file may not allow it, and one without a balancer sends no order.
+        deletes_strays.send_replace(false);
     }
 }
 

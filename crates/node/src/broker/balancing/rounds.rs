@@ -68,11 +68,15 @@ fn has_choice(image: &MetadataImage) -> bool {
     image.cluster.brokers.len() > 1 || image.cluster.brokers.values().any(|broker| broker.directories.len() > 1)
 }
 
-fn stray_notes(reports: &BTreeMap<i32, Report>) -> impl Iterator<Item = String> {
+fn stray_notes(reports: &BTreeMap<i32, Report>, config: &BalancerConfig) -> impl Iterator<Item = String> {
+    let could_delete = config.rules.acts() && !config.deletes_strays();
+    let hint = if could_delete { ", or see balancer.delete.strays" } else { "" };
     let directories = reports.iter().flat_map(|(id, report)| report.directories.iter().map(move |it| (id, it)));
-    directories.filter(|(_, it)| it.stray_bytes >= NOTEWORTHY_BYTES).map(|(id, Directory { stray_bytes, path, .. })| {
+    directories.filter(|(_, it)| it.stray_bytes >= NOTEWORTHY_BYTES).map(move |(id, Directory { stray_bytes, path, .. })| {
         let size = HumanBytes(*stray_bytes);
-        format!("broker {id} has {size} of former replicas in {path}/*-stray, which take room; delete them unless you need their records")
+        format!(
+            "broker {id} has {size} of former replicas in {path}/*-stray, which take room; delete them unless you need their records{hint}"
+        )
     })
 }
 
@@ -172,7 +176,7 @@ impl Rounds {
                 return Err(failure);
             }
         };
-        notes.extend(stray_notes(&reports));
+        notes.extend(stray_notes(&reports, &self.config));
         self.take_back(take_back).await;
         let has_begun = !begin.is_empty();
         let begin = self.prepare(begin, &unthrottled).await;
@@ -207,7 +211,7 @@ impl Rounds {
 
     async fn ask(&self, orders: BTreeMap<i32, Vec<(Name, String)>>) -> BTreeMap<i32, Report> {
         let metadata_offset = self.node.image().provenance.offset;
-        self.node.balancer_desk.ask(orders, self.config.rules.acts(), metadata_offset).await
+        self.node.balancer_desk.ask(orders, self.config.deletes_strays(), metadata_offset).await
     }
 
     async fn step(&self, step: BalancerStep) -> Result<BalancerOutcome, String> {

@@ -25,19 +25,20 @@ pub(crate) struct BalancerConfig {
     pub(crate) timers: Timers,
     pub(crate) bytes_per_second: u64,
     excluded: Option<Pattern>,
+    delete_strays: bool,
 }
 
 impl Default for BalancerConfig {
-    /// An upgrade must not begin to move data.
+    /// An upgrade must not begin to move data, and a stray may have a record's last copy.
     fn default() -> BalancerConfig {
         let rules = Rules { mode: Mode::Advise, ..Rules::default() };
-        BalancerConfig { rules, timers: Timers::default(), bytes_per_second: 50 << 20, excluded: None }
+        BalancerConfig { rules, timers: Timers::default(), bytes_per_second: 50 << 20, excluded: None, delete_strays: false }
     }
 }
 
 impl BalancerConfig {
     pub(crate) fn of(properties: &Properties) -> Result<BalancerConfig, ConfigError> {
-        let [mode, paused, failure_ms, skew_ms, disk_percent, throttle, max_moves, exclude] = NAMES;
+        let [mode, paused, failure_ms, skew_ms, disk_percent, throttle, max_moves, exclude, delete_strays] = NAMES;
         let text = |name: &str| properties.get(name).map(|text| text.trim());
         let invalid = |name: &str, reason: &str| ConfigError::Config(format!("{name}={}: {reason}", text(name).unwrap_or_default()));
         let number = |name: &str, range: RangeInclusive<u64>, default: u64| {
@@ -49,18 +50,21 @@ impl BalancerConfig {
         let time = |name: &str, default: Duration| number(name, TIMES_MS, default.as_millis() as u64).map(Duration::from_millis);
         let BalancerConfig { rules, timers, bytes_per_second, .. } = BalancerConfig::default();
         let chosen = text(mode).map_or(Some(rules.mode), |text| Mode::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(text)));
-        let is_paused = text(paused).map_or(Ok(false), |text| text.to_ascii_lowercase().parse());
+        let is_on = |name: &str| {
+            text(name).map_or(Ok(false), |text| text.to_ascii_lowercase().parse()).map_err(|_| invalid(name, "expected true or false"))
+        };
         let excluded = text(exclude).filter(|text| !text.is_empty()).map(|text| Pattern::whole(&excluded_topics(text).join("|")));
         Ok(BalancerConfig {
             rules: Rules {
                 mode: chosen.ok_or_else(|| invalid(mode, "expected off, advise, heal or balance"))?,
-                is_paused: is_paused.map_err(|_| invalid(paused, "expected true or false"))?,
+                is_paused: is_on(paused)?,
                 disk_limit: DiskLimit(number(disk_percent, 10..=90, rules.disk_limit.0.into())? as u8),
                 max_moves: number(max_moves, 1..=100, rules.max_moves as u64)? as usize,
             },
             timers: Timers { heal_after: time(failure_ms, timers.heal_after)?, even_after: time(skew_ms, timers.even_after)? },
             bytes_per_second: number(throttle, 1024..=i64::MAX as u64, bytes_per_second)?,
             excluded: excluded.transpose().map_err(|error| invalid(exclude, &error.to_string()))?,
+            delete_strays: is_on(delete_strays)?,
         })
     }
 
@@ -72,19 +76,23 @@ impl BalancerConfig {
         BalancerConfig::of(&set.collect())
     }
 
+    pub(crate) fn deletes_strays(&self) -> bool {
+        self.delete_strays && self.rules.acts()
+    }
+
     pub(crate) fn excludes(&self, topic: &str) -> bool {
         self.excluded.as_ref().is_some_and(|pattern| pattern.is_match(topic).unwrap_or(true))
     }
 }
 
-/// Returns the stored rate or the default, unless the stored settings keep the balancer from acting,
-/// whatever a controller's file says.
-pub(crate) fn permitted_rate(image: &MetadataImage) -> Option<u64> {
-    let [mode, ..] = NAMES;
-    let file = Properties::from([(mode.to_owned(), Mode::Heal.name().to_owned())]);
-    BalancerConfig::in_effect(&file, &stored_settings(image))
+/// Returns the rate at which strays are compared, which is the stored one or the default. It is `None` if
+/// the stored settings forbid their deletion, whatever a controller's file says.
+pub(crate) fn comparison_rate(image: &MetadataImage) -> Option<u64> {
+    let [mode, .., delete_strays] = NAMES;
+    let file = [(mode, Mode::Heal.name()), (delete_strays, "true")].map(|(name, value)| (name.to_owned(), value.to_owned()));
+    BalancerConfig::in_effect(&file.into(), &stored_settings(image))
         .ok()
-        .filter(|config| config.rules.acts())
+        .filter(BalancerConfig::deletes_strays)
         .map(|config| config.bytes_per_second)
 }
 

@@ -1,6 +1,6 @@
 //! The replicas that the cluster has taken from this broker while it was down. A start sets them aside as
 //! `…-stray`, where Kafka leaves them for ever. After healing they would keep the broker from being
-//! filled again, so the balancer has them deleted.
+//! filled again, so `balancer.delete.strays` has them deleted.
 //!
 //! Invariant: a stray is deleted only if this process has set it aside, all replicas of its partition are
 //! in sync, and their leader has shown its last batch and each other one that has not expired. It has
@@ -208,7 +208,7 @@ impl Replicas {
             let (shown, doomed, before) = (path.display(), path.clone(), stray.progress.end);
             match self.judge(&path, &mut stray, &rate).await.and_then(|()| rate().ok_or(Kept::Stopped)) {
                 Ok(_) => match spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
-                    Ok(()) => info!("deleted {shown}, because other brokers have replaced this replica (balancer.mode)"),
+                    Ok(()) => info!("deleted {shown}, because other brokers have replaced this replica (balancer.delete.strays)"),
                     Err(error) => warn!("{shown} cannot be deleted: {error}"),
                 },
                 Err(Kept::ForGood(reason)) => warn!("{shown} stays, because {reason}"),
