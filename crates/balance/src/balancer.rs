@@ -82,13 +82,20 @@ struct Running {
     copied: Vec<u64>,
     least_lag: u64,
     is_stalled: bool,
+    /// A round has seen it under way.
+    was_seen: bool,
     cancelled: Option<Cause>,
 }
 
 impl Running {
     fn new(one: Move, now: Duration) -> Running {
         let copied = vec![0; one.copies.len()];
-        Running { one, stage: Stage::Copying, since: now, copied, least_lag: u64::MAX, is_stalled: false, cancelled: None }
+        Running { one, stage: Stage::Copying, since: now, copied, least_lag: u64::MAX, is_stalled: false, was_seen: false, cancelled: None }
+    }
+
+    /// Returns whether a person seems to have cancelled it. A broker that lags can make it look so.
+    fn seems_cancelled(&self) -> bool {
+        self.was_seen && self.cancelled.is_none() && self.stage == Stage::Astray(Cause::Changed)
     }
 }
 
@@ -262,7 +269,7 @@ impl Balancer {
         if let Some(timers) = self.timers.filter(|_| self.rules.mode != Mode::Off) {
             self.replan(now, &layout, scope, timers, &mut round);
         }
-        if self.rules.acts() {
+        if self.rules.acts() && !self.running.values().any(Running::seems_cancelled) {
             self.begin(now, &mut layout, &mut round);
         }
         round
@@ -328,6 +335,7 @@ impl Balancer {
                         (waited > PATIENCE || is_back || is_certain || partition.target.is_some()).then(|| it.cancelled.unwrap_or(cause));
                 }
                 Stage::Copying => {
+                    it.was_seen = true;
                     let cause = moving::should_cancel(cluster, at, &it.one).or_else(|| self.gives_way(now, cluster, at, &it.one, heals));
                     if let Some(cause) = cause.filter(|_| may_act && moving::may_cancel(cluster, partition)) {
                         it.cancelled = Some(cause);

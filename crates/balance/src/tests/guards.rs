@@ -245,6 +245,18 @@ fn a_person_who_changes_or_cancels_a_move_ends_the_plan() {
 }
 
 #[test]
+fn no_move_begins_while_another_seems_cancelled() {
+    let mut world = lopsided();
+    let mut balancer = once(&world);
+    let one = world.round(&mut balancer, SECOND).begin.into_iter().find(|it| !it.copies.is_empty()).expect("a copy");
+    world.round(&mut balancer, SECOND);
+    world.cancel(&one.name);
+    world.copy();
+    assert_eq!(world.round(&mut balancer, SECOND).begin, []);
+    assert_ne!(balancer.waiting(), []);
+}
+
+#[test]
 fn a_move_to_a_broker_that_dies_is_cancelled_and_planned_again() {
     let (mut world, mut balancer) = (World::of("-----").with("t", 1, &[1, 2], 100), continuous());
     world.stop(2);
