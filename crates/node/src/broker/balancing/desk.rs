@@ -60,7 +60,7 @@ impl Desk {
     pub(super) async fn ask(
         &self,
         orders: BTreeMap<i32, Vec<(Name, String)>>,
-        deletes_strays: bool,
+        deletes_strays: Option<i32>,
         metadata_offset: i64,
     ) -> BTreeMap<i32, Report> {
         self.0.send_modify(|papers| {

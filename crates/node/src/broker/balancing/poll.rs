@@ -26,8 +26,8 @@ pub(crate) struct Poll {
 pub(super) struct Order {
     pub(super) number: i64,
     pub(super) directories: Vec<(Name, String)>,
-    /// Whether the broker is to delete the replicas that were replaced while it was down.
-    pub(super) deletes_strays: bool,
+    /// Present if the broker is to delete its replaced replicas: the `stored_bits` of the settings.
+    pub(super) deletes_strays: Option<i32>,
     /// The broker needs the metadata up to this offset, which has the throttles of the moves.
     pub(super) metadata_offset: i64,
 }
@@ -121,13 +121,14 @@ impl Answer {
 impl Order {
     fn write(&self, out: &mut Writer) -> Result<(), EncodeError> {
         out.i64(self.number);
-        out.bool(self.deletes_strays);
+        out.bool(self.deletes_strays.is_some());
         out.array(true, &self.directories, |out, (name, path)| {
             out.string(true, &name.topic)?;
             out.i32(name.partition);
             out.string(true, path)
         })?;
         out.i64(self.metadata_offset);
+        out.i32(self.deletes_strays.unwrap_or_default());
         Ok(())
     }
 
@@ -136,8 +137,9 @@ impl Order {
             Ok((Name { topic: from.string(true, "topic")?.into(), partition: from.i32()? }, from.string(true, "path")?))
         };
         let (number, deletes_strays, directories) = (from.i64()?, from.bool()?, from.array(true, "directories", directory)?);
-        // An earlier controller sends no offset.
-        Ok(Order { number, deletes_strays, directories, metadata_offset: from.i64().unwrap_or(-1) })
+        // An earlier controller sends neither. It permits the deletion without `balancer.delete.strays`.
+        let (metadata_offset, stored) = (from.i64().unwrap_or(-1), from.i32().ok());
+        Ok(Order { number, deletes_strays: stored.filter(|_| deletes_strays), directories, metadata_offset })
     }
 }
 
@@ -239,7 +241,7 @@ mod tests {
     fn a_response_without_the_tag_is_from_a_controller_without_a_balancer() {
         let order = Order {
             number: 3,
-            deletes_strays: true,
+            deletes_strays: Some(5),
             metadata_offset: 8,
             directories: vec![(Name { topic: "t".into(), partition: 1 }, "/b".to_owned())],
         };

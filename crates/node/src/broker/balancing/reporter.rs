@@ -29,11 +29,11 @@ const METADATA_WITHIN: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped, or the quorum has ended.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let (deletes_strays, mut last_order) = watch::channel(false);
+    let (deletes_strays, mut last_order) = watch::channel(None);
     // This asks other brokers and deletes files, for which no report may wait.
     let delete_strays = async {
         while last_order.changed().await.is_ok() {
-            broker.replicas.delete_replaced_strays(|| comparison_rate(&broker.image()).filter(|_| *last_order.borrow())).await;
+            broker.replicas.delete_replaced_strays(|| comparison_rate(&broker.image(), (*last_order.borrow())?)).await;
         }
     };
     tokio::select! {
@@ -43,7 +43,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     }
 }
 
-async fn follow_leader(broker: &Arc<Broker>, deletes_strays: &watch::Sender<bool>) {
+async fn follow_leader(broker: &Arc<Broker>, deletes_strays: &watch::Sender<Option<i32>>) {
     let mut leader = broker.controller.leader();
     loop {
         let known = leader.borrow_and_update().clone();
@@ -53,12 +53,12 @@ async fn follow_leader(broker: &Arc<Broker>, deletes_strays: &watch::Sender<bool
             () = serve(broker, &known, deletes_strays) => {}
         }
         // The next controller's file may not allow it, and one without a balancer sends no order.
-        deletes_strays.send_replace(false);
+        deletes_strays.send_replace(None);
     }
 }
 
 /// Serves one leader of the quorum, and never returns.
-async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &watch::Sender<bool>) {
+async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &watch::Sender<Option<i32>>) {
     let mut report = None;
     loop {
         let poll = Poll { broker_id: broker.node_id(), broker_epoch: broker.controller.broker_epoch(), report: report.take() };
@@ -75,7 +75,7 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
             Ok(Some(order)) => {
                 let caught_up = broker.metadata.wait_for(|image| image.provenance.offset >= order.metadata_offset);
                 let lags = timeout(METADATA_WITHIN, caught_up).await.is_err();
-                deletes_strays.send_replace(order.deletes_strays && !lags);
+                deletes_strays.send_replace(order.deletes_strays.filter(|_| !lags));
                 let broker = Arc::clone(broker);
                 report = spawn_blocking(move || carry_out(&broker, order, lags)).await.ok();
             }
@@ -100,7 +100,7 @@ fn carry_out(broker: &Broker, order: Order, lags: bool) -> Report {
         error_codes,
         min_isr: broker.config().min_insync_replicas,
         has_directory_rate: broker.dynamic_config.static_config().originals().contains_key(DIRECTORY.rate),
-        directories: directories(broker, order.deletes_strays),
+        directories: directories(broker, order.deletes_strays.is_some()),
     }
 }
 

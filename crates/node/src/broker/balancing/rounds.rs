@@ -18,7 +18,7 @@ use super::poll::{Directory, Report};
 use super::status::{Shown, millis};
 use super::survey;
 use super::throttles::{self, Needs};
-use crate::broker::config::balancer::BalancerConfig;
+use crate::broker::config::balancer::{BalancerConfig, stored_bits};
 use crate::broker::context::Node;
 use crate::broker::tasks::{is_stopping, spawn_blocking};
 use crate::common::uuid::Uuid;
@@ -211,7 +211,8 @@ impl Rounds {
 
     async fn ask(&self, orders: BTreeMap<i32, Vec<(Name, String)>>) -> BTreeMap<i32, Report> {
         let metadata_offset = self.node.image().provenance.offset;
-        self.node.balancer_desk.ask(orders, self.config.deletes_strays(), metadata_offset).await
+        let deletes_strays = self.stored.as_ref().filter(|_| self.config.deletes_strays()).map(stored_bits);
+        self.node.balancer_desk.ask(orders, deletes_strays, metadata_offset).await
     }
 
     async fn step(&self, step: BalancerStep) -> Result<BalancerOutcome, String> {

@@ -85,15 +85,21 @@ impl BalancerConfig {
     }
 }
 
-/// Returns the rate at which strays are compared, which is the stored one or the default. It is `None` if
-/// the stored settings forbid their deletion, whatever a controller's file says.
-pub(crate) fn comparison_rate(image: &MetadataImage) -> Option<u64> {
+/// Returns a bit for each setting that is stored.
+pub(crate) fn stored_bits(stored: &StoredSettings) -> i32 {
+    stored.iter().rev().fold(0, |bits, value| bits << 1 | i32::from(value.is_some()))
+}
+
+/// Returns the rate at which strays are compared, which is the stored one or the default. A controller
+/// has permitted their deletion while the settings `ordered_with` were stored.
+///
+/// Returns `None` if the stored settings forbid it now, or one of those is gone. The controller's file
+/// then counts in its place, and a balancer that it turns off sends no further order.
+pub(crate) fn comparison_rate(image: &MetadataImage, ordered_with: i32) -> Option<u64> {
+    let stored = Some(stored_settings(image)).filter(|stored| ordered_with & !stored_bits(stored) == 0)?;
     let [mode, .., delete_strays] = NAMES;
     let file = [(mode, Mode::Heal.name()), (delete_strays, "true")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-    BalancerConfig::in_effect(&file.into(), &stored_settings(image))
-        .ok()
-        .filter(BalancerConfig::deletes_strays)
-        .map(|config| config.bytes_per_second)
+    BalancerConfig::in_effect(&file.into(), &stored).ok().filter(BalancerConfig::deletes_strays).map(|config| config.bytes_per_second)
 }
 
 /// Returns a note on each stored config that was probably meant for the balancer. A cluster takes any
