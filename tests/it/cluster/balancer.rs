@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use ottla::common::topic_partition::TopicPartition;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -225,6 +226,7 @@ async fn begin_comparison(meanwhile: impl AsyncFnOnce(&Cluster)) -> Cluster {
     let mut cluster = Cluster::planned();
     let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
     for id in 1..=3 {
+        add_property(&cluster, id, "balancer.mode=off");
         // Only the tests delete records.
         add_property(&cluster, id, "log.initial.task.delay.ms=3600000\nlog.retention.check.interval.ms=3600000");
     }
@@ -291,4 +293,40 @@ async fn a_stray_is_compared_again_after_a_change_of_its_partition() {
     std::fs::write(&file, reordered.to_string()).expect("written");
     done(&cluster, &format!("kafka-reassign-partitions --execute --reassignment-json-file {}", file.display()));
     await_kept_stray(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_comparison_stops_when_the_controllers_file_turns_the_balancer_off() {
+    let cluster = begin_comparison(async |_| {}).await;
+    done(&cluster, "kafka-configs --alter --entity-type brokers --entity-default --delete-config balancer.mode");
+    status(&cluster, |it| it["state"] == "off");
+    // A comparison that went on would now end, and delete the stray.
+    set(&cluster, "balancer.throttle.bytes.per.second=1000000000");
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    delete_first_piece(&cluster).await;
+    set(&cluster, "balancer.mode=heal");
+    await_kept_stray(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_broker_keeps_the_last_copy_of_what_was_replaced_after_an_unclean_election() {
+    let mut cluster = Cluster::start();
+    create(&cluster, "lost", "3:2");
+    done(&cluster, "kafka-configs --alter --topic lost --add-config min.insync.replicas=1,unclean.leader.election.enable=true");
+    cluster.take(2).kill();
+    eventually(&cluster, "kafka-topics --describe --topic lost", |said| said.contains("Isr: 3\t"));
+    fill(&cluster, "lost", 1).await;
+    set(&cluster, "balancer.mode=heal");
+    let frozen = cluster.take(3);
+    frozen.signal(Signal::STOP);
+    // No tool is to ask it.
+    cluster.nodes.pop();
+    cluster.start_nodes(&[2]);
+    eventually(&cluster, "kafka-topics --describe --topic lost", |said| said.contains("Leader: 2\t"));
+    set(&cluster, "balancer.broker.failure.ms=1000");
+    eventually(&cluster, "kafka-topics --describe --topic lost", |said| {
+        said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t")
+    });
+    frozen.signal(Signal::CONT);
+    status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 2.")));
 }

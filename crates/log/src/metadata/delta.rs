@@ -38,6 +38,7 @@ pub struct MetadataDelta {
     pub(super) acls: bool,
     pub(super) scram: bool,
     pub(super) delegation_tokens: bool,
+    skips_records: bool,
 }
 
 impl MetadataDelta {
@@ -57,6 +58,7 @@ impl MetadataDelta {
             acls: false,
             scram: false,
             delegation_tokens: false,
+            skips_records: false,
         }
     }
 
@@ -87,8 +89,15 @@ impl MetadataDelta {
         delta.acls = image.acls != next.acls;
         delta.scram = image.scram != next.scram;
         delta.delegation_tokens = image.delegation_tokens != next.delegation_tokens;
+        delta.skips_records = true;
         delta.next = next;
         delta
+    }
+
+    /// Returns whether changes that have cancelled each other out may be missing.
+    #[doc(hidden)]
+    pub fn skips_records(&self) -> bool {
+        self.skips_records
     }
 
     /// Returns the image before the changes.

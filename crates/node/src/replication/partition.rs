@@ -19,6 +19,7 @@
 //! on all in-sync replicas can lose records that were not synced yet. With `flush.messages=1` it
 //! does, because then no replica counts a record before its sync.
 
+mod agreement;
 mod following;
 mod isr;
 mod reads;
@@ -46,6 +47,7 @@ use crate::storage::errors::{AppendError, StorageError};
 use crate::storage::inflate::Content;
 use crate::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, Log, VerificationGuard};
 
+use agreement::Agreement;
 pub use following::FetchedRecords;
 pub use isr::AcceptedIsr;
 pub use reads::{FetchOutcome, FetchParams};
@@ -112,6 +114,7 @@ pub struct Partition<L = Log> {
     max_decompressed_message_bytes: AtomicU32,
     state: StateLock<State<L>>,
     gaps: Mutex<Gaps>,
+    agreement: Agreement,
     pub(crate) copy_state: CopyState,
 }
 
@@ -159,6 +162,7 @@ impl<L: ReplicaLog> Partition<L> {
             max_decompressed_message_bytes: AtomicU32::new(0),
             state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
+            agreement: Agreement::new(),
             copy_state: CopyState::default(),
         };
         let failed = partition.state_mut().take_role(&partition.host, true);

@@ -312,6 +312,9 @@ impl Replicas {
     }
 
     fn apply_delta(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        if delta.skips_records() || delta.changed_brokers().contains(&self.host.broker_id) {
+            self.partitions().iter().for_each(|partition| partition.set_was_away(true));
+        }
         let mut changes = Vec::new();
         for topic in delta.deleted_topics() {
             let hosted = topic.partitions.keys().map(|&index| TopicPartition::new(topic.name.clone(), index));
@@ -367,7 +370,7 @@ impl Replicas {
         image: &MetadataImage,
     ) -> Option<Arc<Partition>> {
         if !registration.replicas.contains(&self.host.broker_id) {
-            self.remove(&topic.name, index);
+            self.remove(&topic.name, index, Some(registration));
             return None;
         }
         let existing = {
@@ -380,6 +383,7 @@ impl Replicas {
                 self.configure_tier(&partition, image);
             }
             partition.update(registration);
+            partition.set_was_away(false);
             return Some(partition);
         }
         let topic_partition = TopicPartition::new(topic.name.clone(), index);
@@ -463,8 +467,9 @@ impl Replicas {
         }
     }
 
-    /// Removes a partition and deletes its log.
-    fn remove(&self, topic: &str, index: i32) {
+    /// Removes a partition, and deletes its log unless that may have a record's last copy. `after` is its
+    /// new registration, or `None` if its topic was deleted.
+    fn remove(&self, topic: &str, index: i32, after: Option<&PartitionRegistration>) {
         let removed = {
             let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
             let Some(hosted) = topics.get_mut(topic) else { return };
@@ -475,11 +480,14 @@ impl Replicas {
             removed
         };
         let Some(partition) = removed else { return };
+        let kept = partition.log().ok().filter(|_| after.is_some_and(|after| partition.may_have_last_copy(after)));
         partition.set_gone();
         self.lost().remove(&key_of(&partition));
         self.tiers.set_refused(key_of(&partition), false);
         self.assign_fetchers([&partition]);
-        if let Err(failure) = self.log_dirs.delete(partition.topic_partition()) {
+        if let Some(log) = kept {
+            self.set_replaced_aside(&log);
+        } else if let Err(failure) = self.log_dirs.delete(partition.topic_partition()) {
             error!("the log of {} could not be deleted: {failure}", partition.topic_partition());
         }
     }

@@ -98,7 +98,7 @@ impl Replicas {
         match change {
             Change::Remove => {
                 if hosted().is_some_and(|partition| topic.is_none_or(|topic| topic.id != partition.topic_id())) {
-                    self.remove(&name.topic, name.partition);
+                    self.remove(&name.topic, name.partition, None);
                 }
                 None
             }

@@ -1,6 +1,6 @@
-//! The replicas that the cluster has taken from this broker while it was down. A start sets them aside as
-//! `…-stray`, where Kafka leaves them for ever. After healing they would keep the broker from being
-//! filled again, so `balancer.delete.strays` has them deleted.
+//! The replicas that the cluster has taken from this broker while it was away. They are set aside as
+//! `…-stray`. After healing they would keep the broker from being filled again, so
+//! `balancer.delete.strays` has them deleted.
 //!
 //! Invariant: a stray is deleted only if this process has set it aside, all replicas of its partition are
 //! in sync, and their leader has shown its last batch and each other one that has not expired. It has
@@ -10,13 +10,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::Replicas;
 use super::peers::fetched;
@@ -31,7 +32,7 @@ use crate::replication::peer_offsets::{end_of_epoch, list_offset};
 use crate::replication::stray_comparison::{Place, count_same, has_expired, read_piece, segments, skip_expired};
 use crate::storage::fs;
 use crate::storage::inspect::InspectError;
-use crate::storage::log::EARLIEST_TIMESTAMP;
+use crate::storage::log::{EARLIEST_TIMESTAMP, Log};
 
 const SUFFIX: &str = "-stray";
 const MAX_NAME_BYTES: usize = 255;
@@ -58,6 +59,22 @@ struct Replaced {
     told: BTreeSet<String>,
 }
 
+impl Replaced {
+    fn of(log: &Log) -> Option<Replaced> {
+        let (log_start_offset, end) = (log.log_start_offset(), log.log_end_offset());
+        Some(Replaced {
+            name: log.topic_partition().clone(),
+            topic_id: log.topic_id()?,
+            last: (end > log_start_offset).then(|| (log.epoch_of(end - 1), end)),
+            log_start_offset,
+            progress: Progress::default(),
+            restarts: 0,
+            vain_tries: 0,
+            told: BTreeSet::new(),
+        })
+    }
+}
+
 /// How far the comparison has come.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Progress {
@@ -81,9 +98,14 @@ enum Kept {
 pub(super) struct Strays {
     /// Those that may be deleted, by their paths.
     replaced: Mutex<BTreeMap<PathBuf, Replaced>>,
-    /// All strays of each log directory, with their sizes.
-    sizes: Mutex<BTreeMap<PathBuf, Vec<(PathBuf, u64)>>>,
+    /// By log directory.
+    listings: Mutex<BTreeMap<PathBuf, Listing>>,
+    /// The number of logs that were set aside since the start.
+    additions: AtomicUsize,
 }
+
+/// All strays of a log directory with their sizes, after this many additions.
+type Listing = (usize, Vec<(PathBuf, u64)>);
 
 impl Strays {
     fn replaced(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Replaced>> {
@@ -159,42 +181,38 @@ impl Replicas {
             let topic = image.topics.topic(&found.topic)?;
             topic.partition(found.partition)?.replicas.contains(&self.host.broker_id).then_some(topic.id)
         };
-        let mut replaced = Vec::new();
-        for log in self.log_dirs.logs().into_iter().filter(|log| expected(log.topic_partition()).is_none()) {
-            let end = log.log_end_offset();
-            let last = (end > log.log_start_offset()).then(|| (log.epoch_of(end - 1), end));
-            replaced.extend(log.topic_id().map(|topic_id| {
-                (
-                    Replaced {
-                        name: log.topic_partition().clone(),
-                        topic_id,
-                        last,
-                        log_start_offset: log.log_start_offset(),
-                        progress: Progress::default(),
-                        restarts: 0,
-                        vain_tries: 0,
-                        told: BTreeSet::new(),
-                    },
-                    log,
-                )
-            }));
-        }
+        let unexpected = self.log_dirs.logs().into_iter().filter(|log| expected(log.topic_partition()).is_none());
+        let replaced: Vec<_> = unexpected.filter_map(|log| Some((Replaced::of(&log)?, log))).collect();
         self.log_dirs.settle(&expected);
         *self.strays.replaced() = replaced.into_iter().map(|(it, log)| (log.dir(), it)).filter(|(path, _)| is_stray(path)).collect();
     }
 
+    /// Sets aside the log of a replica that the cluster has taken from this broker while it ran.
+    pub(super) fn set_replaced_aside(&self, log: &Log) {
+        let (name, replaced) = (log.topic_partition(), Replaced::of(log));
+        if let Err(failure) = self.log_dirs.mark_stray(name) {
+            return error!("the log of {name} could not be set aside: {failure}");
+        }
+        let path = log.dir();
+        warn!("set {name} aside as {}, because it was replaced after an election that may have lost its records", path.display());
+        self.strays.replaced().extend(replaced.filter(|_| is_stray(&path)).map(|it| (path, it)));
+        self.strays.additions.fetch_add(1, Ordering::SeqCst);
+    }
+
     /// Returns the bytes of the former replicas in a log directory, with `deletes` only of those that stay.
-    /// Only the first call lists the directory.
+    /// It lists the directory again only after a log has been set aside.
     pub(crate) fn stray_bytes(&self, log_dir: &Path, deletes: bool) -> u64 {
         let size = |stray: &Path| fs::list(stray).into_iter().flatten().filter_map(|file| fs::size(&file).ok()?).sum();
-        let known = self.strays.sizes.lock().unwrap_or_else(PoisonError::into_inner).get(log_dir).cloned();
+        let (additions, listings) = (self.strays.additions.load(Ordering::SeqCst), &self.strays.listings);
+        let known =
+            listings.lock().unwrap_or_else(PoisonError::into_inner).get(log_dir).filter(|it| it.0 == additions).map(|it| it.1.clone());
         let mut strays = known.unwrap_or_else(|| {
             fs::list_dirs(log_dir).into_iter().flatten().filter(|path| is_stray(path)).map(|path| (path.clone(), size(&path))).collect()
         });
         strays.retain(|(path, _)| fs::exists(path));
         let stays = |path: &Path| !deletes || self.strays.replaced().get(path).is_none_or(|it| it.vain_tries >= NOTEWORTHY_TRIES);
         let bytes = strays.iter().filter(|(path, _)| stays(path)).map(|(_, size)| size).sum();
-        self.strays.sizes.lock().unwrap_or_else(PoisonError::into_inner).insert(log_dir.to_owned(), strays);
+        listings.lock().unwrap_or_else(PoisonError::into_inner).insert(log_dir.to_owned(), (additions, strays));
         bytes
     }
 
@@ -318,7 +336,7 @@ impl Replicas {
                     |offset| Kept::ForGood(format!("the leader lacks its batch at offset {offset}, or has compacted or damaged it"));
                 let (same, rest) = own.split_at(count_same(own, &records).map_err(lacks)?);
                 let last = same.last().ok_or_else(|| {
-                    Kept::ForNow("the leader sends no records in time; see its bucket and the default client quotas".to_owned())
+                    Kept::ForNow("the leader sends no records in time; see its bucket, and on Apache Kafka the client quotas".to_owned())
                 })?;
                 (stray.progress.end, own) = (last.next_offset(), rest);
                 pace(records.len() as u64, rate).await?;

@@ -1,4 +1,5 @@
 mod disks;
+mod removal;
 mod resting;
 
 use std::path::Path;
