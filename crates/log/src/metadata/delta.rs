@@ -38,7 +38,7 @@ pub struct MetadataDelta {
     pub(super) acls: bool,
     pub(super) scram: bool,
     pub(super) delegation_tokens: bool,
-    skips_records: bool,
+    pub(super) doubtful_elections: BTreeMap<(Uuid, i32), i32>,
 }
 
 impl MetadataDelta {
@@ -58,7 +58,7 @@ impl MetadataDelta {
             acls: false,
             scram: false,
             delegation_tokens: false,
-            skips_records: false,
+            doubtful_elections: BTreeMap::new(),
         }
     }
 
@@ -71,6 +71,13 @@ impl MetadataDelta {
             let partitions =
                 topic.partitions.iter().filter(|&(&index, partition)| known.and_then(|known| known.partition(index)) != Some(partition));
             let changes = TopicChanges { partitions: partitions.map(|(&index, _)| index).collect(), created: known.is_none() };
+            for &index in &changes.partitions {
+                if let Some((before, after)) = known.and_then(|known| known.partition(index)).zip(topic.partition(index))
+                    && before.leader_epoch != after.leader_epoch
+                {
+                    delta.doubtful_elections.insert((topic.id, index), after.leader_epoch);
+                }
+            }
             if changes.created || !changes.partitions.is_empty() {
                 delta.topics.insert(topic.id, changes);
             }
@@ -89,15 +96,15 @@ impl MetadataDelta {
         delta.acls = image.acls != next.acls;
         delta.scram = image.scram != next.scram;
         delta.delegation_tokens = image.delegation_tokens != next.delegation_tokens;
-        delta.skips_records = true;
         delta.next = next;
         delta
     }
 
-    /// Returns whether changes that have cancelled each other out may be missing.
+    /// Returns the last leader epoch whose election may have lost committed records, by topic id and
+    /// partition. Any that a snapshot hides may have.
     #[doc(hidden)]
-    pub fn skips_records(&self) -> bool {
-        self.skips_records
+    pub fn doubtful_elections(&self) -> &BTreeMap<(Uuid, i32), i32> {
+        &self.doubtful_elections
     }
 
     /// Returns the image before the changes.

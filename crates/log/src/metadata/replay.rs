@@ -153,6 +153,9 @@ impl MetadataDelta {
             return Err(ReplayError::UnknownPartition { record: "PartitionChangeRecord", topic, partition });
         };
         let changed = merge(partition, record)?;
+        if is_doubtful_election(partition, &changed) {
+            self.doubtful_elections.insert((record.topic_id, record.partition_id), changed.leader_epoch);
+        }
         self.put_partition(record.topic_id, record.partition_id, changed);
         Ok(())
     }
@@ -402,6 +405,16 @@ impl MetadataDelta {
 fn recovery_state(record: &'static str, code: i8) -> Result<LeaderRecoveryState, ReplayError> {
     let unknown = ReplayError::UnknownValue { record, field: "leaderRecoveryState", value: i64::from(code) };
     LeaderRecoveryState::from_code(code).ok_or(unknown)
+}
+
+/// Returns whether a change begins a leader epoch that may lack committed records.
+fn is_doubtful_election(before: &PartitionRegistration, after: &PartitionRegistration) -> bool {
+    // A leader that returns may have lost the end of its log.
+    let was_leaderless = !before.has_leader() || !after.has_leader();
+    // Cancelling a move puts an old replica into the ISR if only new ones are in sync.
+    let is_dropped = |id: &i32| before.adding_replicas.contains(id) && !after.replicas.contains(id);
+    let is_unclean = after.leader_recovery_state == LeaderRecoveryState::Recovering || before.isr.iter().all(is_dropped);
+    after.leader_epoch != before.leader_epoch && (was_leaderless || is_unclean)
 }
 
 /// Returns a partition after a change. The partition epoch increases with every change, the leader

@@ -114,7 +114,7 @@ pub struct Partition<L = Log> {
     max_decompressed_message_bytes: AtomicU32,
     state: StateLock<State<L>>,
     gaps: Mutex<Gaps>,
-    agreement: Agreement,
+    pub(super) agreement: Agreement,
     pub(crate) copy_state: CopyState,
 }
 
@@ -147,7 +147,7 @@ impl<L: ReplicaLog> Partition<L> {
     ) -> Partition<L> {
         // A failure has taken the directory offline.
         let gaps = log.as_ref().filter(|_| registration.replicas.len() > 1).and_then(|log| log.unexplained_gaps().ok());
-        let disk = log.as_ref().and_then(|log| log.disk());
+        let (disk, agreement) = (log.as_ref().and_then(|log| log.disk()), Agreement::new(registration.leader_epoch));
         let state =
             State { log, registration, gone: false, leading_since: None, deposed_ms: None, followers: None, standing: Standing::Unknown };
         let partition = Partition {
@@ -162,7 +162,7 @@ impl<L: ReplicaLog> Partition<L> {
             max_decompressed_message_bytes: AtomicU32::new(0),
             state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
-            agreement: Agreement::new(),
+            agreement,
             copy_state: CopyState::default(),
         };
         let failed = partition.state_mut().take_role(&partition.host, true);

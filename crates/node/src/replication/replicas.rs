@@ -312,8 +312,9 @@ impl Replicas {
     }
 
     fn apply_delta(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        if delta.skips_records() || delta.changed_brokers().contains(&self.host.broker_id) {
-            self.partitions().iter().for_each(|partition| partition.set_was_away(true));
+        for (&(topic_id, index), &leader_epoch) in delta.doubtful_elections() {
+            let hosted = image.topics.topic_by_id(topic_id).and_then(|topic| self.partition(&topic.name, index).ok());
+            hosted.iter().for_each(|partition| partition.agreement.doubt(leader_epoch));
         }
         let mut changes = Vec::new();
         for topic in delta.deleted_topics() {
@@ -370,7 +371,7 @@ impl Replicas {
         image: &MetadataImage,
     ) -> Option<Arc<Partition>> {
         if !registration.replicas.contains(&self.host.broker_id) {
-            self.remove(&topic.name, index, Some(registration));
+            self.remove(&topic.name, index, Some(topic.id));
             return None;
         }
         let existing = {
@@ -383,7 +384,6 @@ impl Replicas {
                 self.configure_tier(&partition, image);
             }
             partition.update(registration);
-            partition.set_was_away(false);
             return Some(partition);
         }
         let topic_partition = TopicPartition::new(topic.name.clone(), index);
@@ -467,9 +467,9 @@ impl Replicas {
         }
     }
 
-    /// Removes a partition, and deletes its log unless that may have a record's last copy. `after` is its
-    /// new registration, or `None` if its topic was deleted.
-    fn remove(&self, topic: &str, index: i32, after: Option<&PartitionRegistration>) {
+    /// Removes a partition, and deletes its log unless that may have a record's last copy. `topic_id` is
+    /// `None` if its topic was deleted.
+    fn remove(&self, topic: &str, index: i32, topic_id: Option<Uuid>) {
         let removed = {
             let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
             let Some(hosted) = topics.get_mut(topic) else { return };
@@ -480,7 +480,9 @@ impl Replicas {
             removed
         };
         let Some(partition) = removed else { return };
-        let kept = partition.log().ok().filter(|_| after.is_some_and(|after| partition.may_have_last_copy(after)));
+        // A partition that is offline because it cannot be tiered does not know its log.
+        let log = self.log_dirs.log(partition.topic_partition()).filter(|_| topic_id == Some(partition.topic_id()));
+        let kept = log.filter(|log| partition.agreement.may_have_last_copy(log));
         partition.set_gone();
         self.lost().remove(&key_of(&partition));
         self.tiers.set_refused(key_of(&partition), false);

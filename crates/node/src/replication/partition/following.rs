@@ -44,7 +44,7 @@ impl<L: ReplicaLog> Partition<L> {
                 // request was about a gap.
                 return Ok(());
             }
-            self.agreement.note(leader_epoch);
+            self.agreement.agree(leader_epoch);
             let (config, records) = (log.config(), up_to_epoch(fetched.records, leader_epoch));
             match self.gaps().up_to_hole(&config, fetched.fetch_offset, fetched.high_watermark, records) {
                 ([], Some(hole)) => {

@@ -1,7 +1,6 @@
 //! What becomes of a log when the cluster takes its replica from a running broker.
 
 use super::*;
-use crate::protocol::messages::BrokerRegistrationChangeRecord;
 
 fn change(leader: i32, isr: &[i32]) -> PartitionChangeRecord {
     PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader, isr: Some(isr.to_vec()), ..Default::default() }
@@ -11,21 +10,24 @@ fn election(leader: i32, isr: &[i32]) -> MetadataRecord {
     change(leader, isr).into()
 }
 
-fn removal(recovery_state: i8) -> MetadataRecord {
-    let (replicas, directories) = (Some(vec![2]), Some(vec![Uuid::from_u128(888)]));
-    PartitionChangeRecord { replicas, directories, leader_recovery_state: recovery_state, ..change(2, &[2]) }.into()
+fn unclean_election() -> MetadataRecord {
+    PartitionChangeRecord { leader_recovery_state: 1, ..change(2, &[2]) }.into()
 }
 
-fn fencing(fenced: i8) -> MetadataRecord {
-    BrokerRegistrationChangeRecord { broker_id: BROKER, broker_epoch: 7, fenced, ..Default::default() }.into()
+fn removal() -> MetadataRecord {
+    PartitionChangeRecord { replicas: Some(vec![2]), adding_replicas: Some(Vec::new()), leader_recovery_state: 0, ..change(2, &[2]) }.into()
 }
 
-/// Lets this broker lead and write a record. Returns whether the log is a stray after `history`.
+/// Leaves this broker alone in the ISR, while a move adds the replica of `id`.
+fn adding(id: i32) -> MetadataRecord {
+    PartitionChangeRecord { adding_replicas: Some(vec![id]), ..change(BROKER, &[BROKER]) }.into()
+}
+
+/// Lets this broker lead in epoch 3 and write a record. Returns whether the log is a stray after `history`.
 fn is_kept(history: impl FnOnce(&mut Fixture)) -> bool {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
-    let registration = RegisterBrokerRecord { broker_id: BROKER, broker_epoch: 7, fenced: false, ..Default::default() };
-    it.publish(&[registration.into(), topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
+    it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
     it.append().expect("appended");
     assert_eq!(it.replicas.stray_bytes(dir.path(), false), 0);
     history(&mut it);
@@ -33,29 +35,46 @@ fn is_kept(history: impl FnOnce(&mut Fixture)) -> bool {
     it.replicas.stray_bytes(dir.path(), false) > 0
 }
 
+/// As [`is_kept`], for a broker that reads the records at once and for one that reads them one by one.
+fn is_kept_after(history: &[MetadataRecord]) -> [bool; 2] {
+    [history.len(), 1].map(|size| is_kept(|it| history.chunks(size).for_each(|records| it.publish(records))))
+}
+
 #[test]
-fn a_replica_that_may_have_missed_an_unclean_election_is_set_aside() {
-    let history = [fencing(1), election(2, &[2]), removal(-1), fencing(-1)];
-    assert!(is_kept(|it| it.publish(&history)), "read at once");
-    assert!(is_kept(|it| history.chunks(1).for_each(|record| it.publish(record))), "read one by one");
-    assert!(is_kept(|it| it.publish(&[removal(1)])), "a cancellation with an unclean election");
+fn a_replica_that_has_missed_a_doubtful_election_is_set_aside() {
+    assert_eq!(is_kept_after(&[unclean_election(), removal()]), [true; 2]);
+    assert_eq!(is_kept_after(&[election(-1, &[2]), election(2, &[2]), removal()]), [true; 2], "a leader that may have lost its tail");
+    assert_eq!(is_kept_after(&[adding(BROKER), removal()]), [true; 2], "a cancellation that drops the whole ISR");
+}
+
+#[test]
+fn an_election_that_a_snapshot_hides_is_doubtful() {
     assert!(is_kept(|it| {
         let mut skipped = MetadataDelta::new(Arc::clone(&it.image));
-        history.iter().for_each(|record| skipped.replay(record).expect("a valid record"));
+        [unclean_election(), removal()].iter().for_each(|record| skipped.replay(record).expect("a valid record"));
         let image = skipped.apply(Provenance::default());
         it.replicas.publish(&MetadataDelta::between(Arc::clone(&it.image), image.clone()), &Arc::new(image));
     }));
 }
 
 #[test]
+fn a_replica_that_is_offline_on_a_sound_disk_is_set_aside_too() {
+    assert!(is_kept(|it| {
+        it.replicas.partition("t", 0).expect("the partition").set_offline();
+        it.publish(&[unclean_election(), removal()]);
+    }));
+}
+
+#[test]
 fn any_other_replica_is_deleted_as_in_kafka() {
-    assert!(!is_kept(|it| it.publish(&[removal(-1)])));
-    assert!(!is_kept(|it| it.publish(&[election(2, &[BROKER, 2]), removal(-1)])), "in sync, and late with the metadata");
-    assert!(!is_kept(|it| it.publish(&[fencing(1), removal(-1), fencing(-1)])), "away, but without an election");
+    assert_eq!(is_kept_after(&[removal()]), [false; 2]);
+    assert_eq!(is_kept_after(&[election(2, &[2]), election(2, &[2]), removal()]), [false; 2], "clean elections");
+    assert_eq!(is_kept_after(&[adding(2), removal()]), [false; 2], "the move of a single replica");
+    assert!(!is_kept(|it| [election(-1, &[BROKER]), election(BROKER, &[BROKER]), removal()].chunks(1).for_each(|one| it.publish(one))));
     assert!(!is_kept(|it| {
-        it.publish(&[fencing(1), election(2, &[2]), fencing(-1)]);
+        it.publish(&[unclean_election()]);
         let fetched = FetchedRecords { fetch_offset: 1, records: &[], high_watermark: 1, log_start_offset: 0 };
         it.replicas.partition("t", 0).expect("the partition").append_as_follower(4, &fetched).expect("accepted");
-        it.publish(&[removal(-1)]);
+        it.publish(&[removal()]);
     }));
 }
