@@ -32,6 +32,6 @@ impl Agreement {
     pub(crate) fn may_have_last_copy(&self, log: &Log) -> bool {
         // A log has the epochs in which it has led, and those of the records that it has copied.
         let agreed_epoch = self.agreed_epoch.load(Ordering::Relaxed).max(log.latest_epoch().unwrap_or(-1));
-        log.log_end_offset() > log.log_start_offset() && agreed_epoch < self.doubtful_epoch.load(Ordering::Relaxed)
+        log.log_end_offset() > log.local_log_start_offset() && agreed_epoch < self.doubtful_epoch.load(Ordering::Relaxed)
     }
 }

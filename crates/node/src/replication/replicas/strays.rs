@@ -194,7 +194,10 @@ impl Replicas {
             return error!("the log of {name} could not be set aside: {failure}");
         }
         let path = log.dir();
-        warn!("set {name} aside as {}, because it was replaced after an election that may have lost its records", path.display());
+        warn!(
+            "set {name} aside as {}, because it was replaced before it could learn whether an election has lost its records",
+            path.display()
+        );
         self.strays.replaced().extend(replaced.filter(|_| is_stray(&path)).map(|it| (path, it)));
         self.strays.additions.fetch_add(1, Ordering::SeqCst);
     }
