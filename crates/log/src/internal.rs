@@ -1,9 +1,12 @@
 //! What the node and the tools need of this crate beyond its API. Any release may change it.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use crate::common::uuid::Uuid;
 pub use crate::metadata::config::lookup::broker_definition;
 use crate::metadata::config::{ConfigError, rules};
+use crate::metadata::delta::MetadataDelta;
 use crate::metadata::format::{self, FormatError, FormatOptions};
 pub use crate::storage::check::accept_loss::accept_loss;
 pub use crate::storage::dir_health::stall::{Stall, is_any_stalled};
@@ -100,4 +103,10 @@ pub struct StartFinding {
     pub is_problem: bool,
     /// The cause and the next step, in one line.
     pub message: String,
+}
+
+/// Returns the last leader epoch whose election may have lost committed records, by topic id and
+/// partition. Any that a snapshot hides may have.
+pub fn doubtful_elections(delta: &MetadataDelta) -> &BTreeMap<(Uuid, i32), i32> {
+    &delta.doubtful_elections
 }

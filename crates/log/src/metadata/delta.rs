@@ -38,7 +38,7 @@ pub struct MetadataDelta {
     pub(super) acls: bool,
     pub(super) scram: bool,
     pub(super) delegation_tokens: bool,
-    pub(super) doubtful_elections: BTreeMap<(Uuid, i32), i32>,
+    pub(crate) doubtful_elections: BTreeMap<(Uuid, i32), i32>,
 }
 
 impl MetadataDelta {
@@ -98,13 +98,6 @@ impl MetadataDelta {
         delta.delegation_tokens = image.delegation_tokens != next.delegation_tokens;
         delta.next = next;
         delta
-    }
-
-    /// Returns the last leader epoch whose election may have lost committed records, by topic id and
-    /// partition. Any that a snapshot hides may have.
-    #[doc(hidden)]
-    pub fn doubtful_elections(&self) -> &BTreeMap<(Uuid, i32), i32> {
-        &self.doubtful_elections
     }
 
     /// Returns the image before the changes.

@@ -312,7 +312,7 @@ impl Replicas {
     }
 
     fn apply_delta(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        for (&(topic_id, index), &leader_epoch) in delta.doubtful_elections() {
+        for (&(topic_id, index), &leader_epoch) in ottla_log::internal::doubtful_elections(delta) {
             let hosted = image.topics.topic_by_id(topic_id).and_then(|topic| self.partition(&topic.name, index).ok());
             hosted.iter().for_each(|partition| partition.agreement.doubt(leader_epoch));
         }
