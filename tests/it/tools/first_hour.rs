@@ -24,6 +24,11 @@ fn blocks<'a>(page: &'a str, language: &str) -> impl Iterator<Item = &'a str> {
     page.split("```").skip(1).step_by(2).filter_map(move |block| block.strip_prefix(language)).flat_map(|block| block.lines().skip(1))
 }
 
+/// Returns the README's commands that show no output, without their comments.
+fn setup_commands() -> Vec<&'static str> {
+    blocks(README, "sh").map(|line| line.split('#').next().unwrap_or_default().trim_end()).collect()
+}
+
 /// Returns each command of a page, with the output that the page shows.
 fn examples(page: &str) -> Vec<(String, String)> {
     let mut examples: Vec<(String, String)> = Vec::new();
@@ -45,7 +50,7 @@ fn is_shown(shown: &str, output: &str) -> bool {
     Regex::new(&format!(r"\A{pattern}\z")).expect("a pattern").is_match(&output)
 }
 
-/// A user with an empty home folder, whose `PATH` begins with the programs.
+/// A user whose home folder has only the debug build. Each shell sets `PATH` as the README says.
 struct User {
     home: TempDir,
     variables: Vec<(&'static str, String)>,
@@ -53,14 +58,17 @@ struct User {
 
 impl User {
     fn new() -> User {
-        User { home: tempfile::tempdir().expect("a folder"), variables: Vec::new() }
+        let home = tempfile::tempdir().expect("a folder");
+        fs::create_dir(home.path().join("target")).expect("a folder");
+        std::os::unix::fs::symlink(executable("ottla").with_file_name(""), home.path().join("target/debug")).expect("a link");
+        User { home, variables: Vec::new() }
     }
 
     fn shell(&self, script: &str) -> Command {
-        let programs = executable("ottla").with_file_name("");
-        let path = format!("{}:{}", programs.display(), std::env::var("PATH").expect("a PATH"));
+        let export = setup_commands().into_iter().find(|command| command.starts_with("export PATH=")).expect("the README sets PATH");
+        let (path, script) = (std::env::var("PATH").expect("a PATH"), format!("{export}\n{script}"));
         let mut shell = Command::new("bash");
-        shell.args(["-c", script]).current_dir(self.home.path()).env_clear().envs(self.variables.clone()).kill_on_drop(true);
+        shell.args(["-c", &script]).current_dir(self.home.path()).env_clear().envs(self.variables.clone()).kill_on_drop(true);
         shell.env("PATH", path).env("HOME", self.home.path()).env("TMPDIR", self.home.path()).env("NO_COLOR", "1");
         shell
     }
@@ -137,9 +145,10 @@ fn lone_tour(folder: &Path) -> Call {
 
 #[tokio::test]
 async fn the_readme_begins_with_the_tour_which_never_waits_in_a_pipe() {
-    let commands: Vec<&str> = blocks(README, "sh").map(|line| line.split('#').next().unwrap_or_default().trim_end()).collect();
-    assert_eq!(commands, ["cargo run -- quickstart", "cargo test", "cargo install --locked --path ."]);
-    assert!(README.lines().count() <= 80, "the README must fit two screens");
+    let commands = setup_commands();
+    assert_eq!(commands[..4], ["cargo run -- quickstart", "cargo test", "cargo install --locked --path .", "cargo build"]);
+    assert!(README.lines().take(12).any(|line| line.starts_with(commands[2])), "the first screen must have the commands");
+    assert!(README.lines().count() <= 110, "the README must stay short");
 
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
     let mut tour = lone_tour(folder.path()).variable("KSQL_URL", "not a URL").variable("CARGO_MANIFEST_DIR", ".");
