@@ -8,7 +8,7 @@
 //! For a fetch request, it sends bytes from the file to the socket by sendfile. It does nothing
 //! else: every topic exists and has PARTITIONS (6) partitions, each connection has its own thread,
 //! and nothing is ever deleted, read back or recovered. The additional cost of a real broker is the
-//! cost of its features; `benches/side-by-side` shows both.
+//! cost of its features; `benches/side-by-side --only floor,ottla` shows both.
 //!
 //! A follower is another floor. The leader sends each produce request on to all followers, which
 //! check and write its batches in the same way, and it responds only after they all have. Kafka's

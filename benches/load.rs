@@ -6,10 +6,10 @@
 //! | WHAT | does | settings |
 //! |---|---|---|
 //! | `produce` | repeatedly sends the same batches, acks=all | `gigabytes record_bytes batch_bytes codec depth topic partitions` |
-//! | `fetch` | reads a topic from its beginning, with several consumers in parallel | `consumers topic partitions` |
+//! | `fetch` | reads a topic from its beginning, with several consumers in parallel, and again until `seconds` have passed | `consumers seconds topic partitions` |
 //! | `small` | sends one record in each request, on many connections that each wait for the response | `connections seconds requests topic partitions` |
 //! | `producers` | runs producers that each write to one partition at its leader, and times each request until its response | `producers depth record_bytes batch_bytes seconds topic partitions` |
-//! | `latency` | sends records at a fixed rate, and times each from when it was due until a consumer has it | `rate seconds record_bytes topic partitions` |
+//! | `latency` | sends records at a fixed rate, and times each from when it was due until a consumer has it | `rate seconds warm_up depth record_bytes topic partitions` |
 //! | `idle` | long-polls an empty topic with many consumers | `consumers seconds topic partitions` |
 //! | `connections` | opens connections that only identify themselves | `connections seconds` |
 //! | `create` | creates topics with one partition, several in each request | `topics each` |
@@ -21,18 +21,20 @@
 //!
 //! Each load prints one JSON object. The client decodes only what it needs, so that the measurement
 //! shows the cost of the broker. The requests are like those of Kafka's own clients: a produce
-//! request contains one batch for each partition, five requests are in flight at once, and a batch
-//! has 16 KiB.
+//! request contains one batch for each partition, at most five requests are in flight (`depth`),
+//! and a full batch has 16 KiB. As by default in librdkafka, the producer is not idempotent and the
+//! consumer has no fetch session.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail, ensure};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use ottla::protocol::api_key::ApiKey;
 use ottla::protocol::batch::{BatchBuilder, BatchHeader};
 use ottla::protocol::codec::{Message, Reader, Request};
@@ -79,6 +81,8 @@ fn main() -> anyhow::Result<()> {
 struct Connection {
     stream: TcpStream,
     versions: HashMap<ApiKey, i16>,
+    /// The memory of the last response, which the next one reuses.
+    buffer: Bytes,
 }
 
 impl Connection {
@@ -87,7 +91,7 @@ impl Connection {
         let stream = TcpStream::connect_timeout(&to, Duration::from_secs(30))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-        let mut connection = Connection { stream, versions: HashMap::new() };
+        let mut connection = Connection { stream, versions: HashMap::new(), buffer: Bytes::new() };
         let served = connection.call_version(&ApiVersionsRequest::default(), 0)?;
         connection.versions = NEWEST
             .into_iter()
@@ -115,9 +119,11 @@ impl Connection {
         self.stream.read_exact(&mut length)?;
         let length = usize::try_from(i32::from_be_bytes(length))?;
         ensure!(length <= MAX_FRAME_BYTES, "a response of {length} bytes");
-        let mut body = vec![0; length];
-        self.stream.read_exact(&mut body)?;
-        Ok(body.into())
+        let reusable = std::mem::take(&mut self.buffer).try_into_mut().ok().filter(|buffer| buffer.len() >= length);
+        let mut buffer = reusable.unwrap_or_else(|| BytesMut::zeroed(length));
+        self.stream.read_exact(&mut buffer[..length])?;
+        self.buffer = buffer.freeze();
+        Ok(self.buffer.slice(..length))
     }
 
     fn receive_as<R: Request>(&mut self) -> anyhow::Result<R::Response> {
@@ -347,6 +353,7 @@ impl Load<'_> {
 
     fn fetch(&self) -> anyhow::Result<Value> {
         let consumers: usize = self.setting("consumers", 1)?;
+        let length = Duration::from_secs_f64(self.setting("seconds", 0.0)?);
         let partitions = usize::try_from(self.partitions()?)?;
         let start = Instant::now();
         let read = || -> anyhow::Result<(u64, u64)> {
@@ -356,6 +363,7 @@ impl Load<'_> {
                 connection.send(&fetch_request(&self.topic(), &offsets, 0))?;
                 requests += 1;
                 match fetched(&mut connection, &mut offsets, |_, _| {})? {
+                    0 if start.elapsed() < length => offsets.fill(0),
                     0 => return Ok((bytes, requests)),
                     more => bytes += more as u64,
                 }
@@ -463,11 +471,21 @@ impl Load<'_> {
     /// start. If a broker stalls, this counts the delay of all records that had to wait (no
     /// coordinated omission). Records that are due at the same time are sent together, spread over
     /// the partitions.
+    ///
+    /// Like a producer with `linger.ms=0`, this sends at once unless `depth` requests are in flight,
+    /// and otherwise batches what becomes due meanwhile. Apache Kafka handles one request of a
+    /// connection at a time, so without that limit small requests would pile up in the socket.
+    ///
+    /// The result also shows whether the latencies are those of a sustained load: the rate that
+    /// arrived, the medians of the first and the last third, the share of records that waited for a
+    /// request in flight, and how late the sender itself woke up.
     fn latency(&self) -> anyhow::Result<Value> {
         let rate: f64 = self.setting("rate", 200.0)?;
         let seconds: f64 = self.setting("seconds", 10.0)?;
         let warm_up: f64 = self.setting("warm_up", 1.0)?;
         let record_bytes: usize = self.setting("record_bytes", 100)?;
+        let depth: usize = self.setting("depth", 5)?;
+        ensure!(depth > 0, "depth must be at least 1");
         let partitions = usize::try_from(self.partitions()?)?;
         let topic = self.topic();
         let mut producer = self.connect()?;
@@ -487,7 +505,9 @@ impl Load<'_> {
         let most_at_once = (partitions * (100_000 / (record_bytes + 20)).max(1)) as u64;
         let unmeasured = (rate * warm_up) as u64;
         let was_refused = AtomicBool::new(false);
-        let mut answers = Connection { stream: producer.stream.try_clone()?, versions: producer.versions.clone() };
+        let mut answers = Connection { stream: producer.stream.try_clone()?, versions: producer.versions.clone(), buffer: Bytes::new() };
+        let (in_flight, answered) = mpsc::sync_channel(depth);
+        let (mut lateness, mut held_back) = (Vec::new(), 0u64);
         let start = Instant::now() + Duration::from_millis(20);
         let mut latencies = thread::scope(|scope| -> anyhow::Result<Vec<u64>> {
             let was_refused = &was_refused;
@@ -495,6 +515,7 @@ impl Load<'_> {
                 // This ends with the connection. The sender closes it after the time by which the
                 // last response must have arrived.
                 while let Ok(response) = answers.receive_as::<ProduceRequest>() {
+                    answered.try_recv().context("a response without a request")?;
                     for partition in response.responses.iter().flat_map(|topic| &topic.partition_responses) {
                         refused(partition.error_code).inspect_err(|_| was_refused.store(true, Ordering::Relaxed))?;
                     }
@@ -527,13 +548,25 @@ impl Load<'_> {
             let mut value = text(record_bytes.max(16), 3);
             while sent < total && !was_refused.load(Ordering::Relaxed) {
                 let due_at = start + Duration::from_secs_f64(sent as f64 / rate);
-                thread::sleep(due_at.max(sent_at + SEND_EVERY).saturating_duration_since(Instant::now()));
+                let wake_at = due_at.max(sent_at + SEND_EVERY).max(Instant::now());
+                thread::sleep(wake_at.saturating_duration_since(Instant::now()));
+                let woke_at = Instant::now();
+                let must_wait = in_flight.try_send(()).is_err();
+                if must_wait && in_flight.send(()).is_err() {
+                    was_refused.store(true, Ordering::Relaxed);
+                    break;
+                }
                 sent_at = Instant::now();
                 let due_now = ((start.elapsed().as_secs_f64() * rate) as u64 + 1).min(total).clamp(sent + 1, sent + most_at_once);
                 let mut builders: Vec<_> = (0..partitions).map(|_| BatchBuilder::new(Compression::None)).collect();
                 for n in sent..due_now {
                     let due = (n as f64 / rate * 1e6) as u64;
                     value[..8].copy_from_slice(&due.to_be_bytes());
+                    if n >= unmeasured {
+                        let late = woke_at.saturating_duration_since(wake_at.max(start + Duration::from_micros(due)));
+                        lateness.push(u64::try_from(late.as_micros())?);
+                        held_back += u64::from(must_wait);
+                    }
                     // A single record goes to each partition in turn, and several records are
                     // spread over all partitions.
                     builders[n as usize % partitions].append(now_ms(), None, Some(&value), &[])?;
@@ -552,10 +585,21 @@ impl Load<'_> {
             heard.join().unwrap_or_else(|_| bail!("the producer's reader panicked"))?;
             latencies
         })?;
+        ensure!(!was_refused.into_inner(), "the producer's connection ended before the last record");
+        let received_rate = latencies.len() as f64 / (start.elapsed().as_secs_f64() - warm_up);
+        let third = latencies.len() / 3;
+        let [first_third, last_third] = [0, latencies.len() - third].map(|from| {
+            let part = &mut latencies[from..from + third];
+            part.sort_unstable();
+            percentile_ms(part, 0.5)
+        });
         latencies.sort_unstable();
+        lateness.sort_unstable();
         let at = |share| percentile_ms(&latencies, share);
         Ok(json!({
-            "records": latencies.len(), "rate": rate,
+            "records": latencies.len(), "rate": rate, "received rate": received_rate, "held back": held_back,
+            "first third p50 ms": first_third, "last third p50 ms": last_third,
+            "late p50 ms": percentile_ms(&lateness, 0.5), "late p99 ms": percentile_ms(&lateness, 0.99),
             "p50 ms": at(0.5), "p90 ms": at(0.9), "p99 ms": at(0.99), "p99.9 ms": at(0.999), "max ms": at(1.0),
         }))
     }
