@@ -3,12 +3,13 @@
 
 pub use crate::admin::streams_groups::{StreamsGroupDetails, streams_group_details};
 use crate::admin::{AclBinding, Admin};
+use crate::cluster::Cluster;
 pub use crate::committed::offset_commit_topics_by_id;
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
 pub use crate::config::choices::properties;
 pub use crate::config::is_property_of;
 pub use crate::conn::login::prepare as prepare_login;
-use crate::conn::{ConnectFailures, Connection, ConnectionOptions, Credentials};
+use crate::conn::{ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::consumer::offsets::fetch_committed;
 pub use crate::consumer::partition_reader::{Batches, PartitionReader, Taken};
 pub use crate::consumer::peek::{Peek, Peeked, fetch_existing, peek};
@@ -18,10 +19,19 @@ pub use crate::group::Woken;
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 pub use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn, refused};
 
-/// Makes one attempt to connect to a node, at any address that its name has.
-pub async fn connect(host: &str, port: u16, options: &ConnectionOptions, credentials: &Credentials) -> Result<Connection, ConnectFailures> {
+/// Makes one attempt to connect to a node of `cluster`, at any address that its name has.
+pub async fn connect(
+    cluster: &Cluster,
+    (host, port): (&str, u16),
+    options: &ConnectionOptions,
+    credentials: &Credentials,
+) -> Result<Connection, ConnectFailures> {
     let servers = [(host.to_owned(), port)];
     let (connection, _) = crate::pool::connect_any(&servers, options, credentials).await?;
+    if let Err(error) = cluster.check_cluster_id(&connection, options.setup_timeout).await {
+        let failure = ConnectFailure { server: crate::pool::text(&servers[0]), address: Some(connection.peer()), error };
+        return Err(ConnectFailures { failures: vec![failure] });
+    }
     Ok(connection)
 }
 

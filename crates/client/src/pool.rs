@@ -18,6 +18,7 @@
 //! Source: `ClusterConnectionStates`; RFC 8305 (staggered attempts over several addresses).
 
 use std::collections::{BTreeSet, HashMap};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -348,9 +349,19 @@ where
 /// Connects to the first of several servers that responds. Tries all their addresses in order, each
 /// a little later than the one before, within one setup timeout for all of them. Returns the
 /// connection and the index of its server.
-#[inline(never)]
 pub(super) fn connect_any<'a>(
     servers: &'a [(String, u16)],
+    options: &'a ConnectionOptions,
+    credentials: &'a Credentials,
+) -> Boxed<'a, Result<(Connection, usize), ConnectFailures>> {
+    connect_any_except(servers, &[], options, credentials)
+}
+
+/// As [`connect_any`], without the addresses in `skipped`. The error is empty if no other is left.
+#[inline(never)]
+pub(super) fn connect_any_except<'a>(
+    servers: &'a [(String, u16)],
+    skipped: &'a [SocketAddr],
     options: &'a ConnectionOptions,
     credentials: &'a Credentials,
 ) -> Boxed<'a, Result<(Connection, usize), ConnectFailures>> {
@@ -388,7 +399,8 @@ pub(super) fn connect_any<'a>(
                 found = lookups.join_next(), if !lookups.is_empty() => {
                     match found {
                         Some(Ok((index, Ok(found)))) => {
-                            waiting.extend(found.into_iter().enumerate().map(|(rank, address)| (index, rank, address)));
+                            let found = found.into_iter().filter(|address| !skipped.contains(address));
+                            waiting.extend(found.enumerate().map(|(rank, address)| (index, rank, address)));
                         }
                         Some(Ok((index, Err(error)))) => {
                             failures.push((index, 0, ConnectFailure { server: text(&servers[index]), address: None, error }));

@@ -1,53 +1,286 @@
-//! A broker's address at which a broker of another cluster answers (KIP-1242).
+//! An address at which another node answers, of the same cluster or of another one (KIP-1242).
 
-use ottla::client::cluster::Cluster;
+use std::sync::{Arc, Mutex};
+
+use ottla::client::cluster::{AutoCreate, Cluster, CoordinatorKind, Topics};
 use ottla::client::config::{ClientConfig, ClientKind};
+use ottla::client::error::ClientError;
 use ottla::client::pool::Use;
-use ottla::protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse};
+use ottla::protocol::api_key::{Api, ApiKey};
+use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use ottla::protocol::messages::find_coordinator_response::Coordinator;
+use ottla::protocol::messages::{
+    DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
+};
 
-use super::fake_broker::{Action, Bound, FakeBroker, metadata};
+use super::fake_broker::{Action, Bound, FakeBroker, closed_port, metadata};
+use super::proxy::{Mood, Proxy};
 use crate::broker::Broker;
 
-/// Connects to a bootstrap server that names the stranger's address for broker 1. If the broker
-/// `moves`, all later answers name the server's own address.
-async fn misled(stranger: &Broker, moves: bool, properties: &[(&str, &str)]) -> (FakeBroker, Cluster) {
-    let bound = Bound::new().await;
-    let mut port = i32::from(stranger.address.port());
-    let later = if moves { bound.port() } else { port };
-    let bootstrap = bound.on::<MetadataRequest>(move |_, _| {
-        let brokers = [(1, std::mem::replace(&mut port, later))];
-        Action::Answer(MetadataResponse { cluster_id: Some("ours".to_owned()), ..metadata(&brokers, &[], 0) })
+/// The Metadata response of fake brokers, which a test can change.
+#[derive(Clone)]
+struct View(Arc<Mutex<MetadataResponse>>);
+
+impl View {
+    fn new(id: Option<&str>, brokers: &[(i32, i32)]) -> View {
+        View(Arc::new(Mutex::new(MetadataResponse { cluster_id: id.map(str::to_owned), ..metadata(brokers, &[], 0) })))
+    }
+
+    fn move_brokers(&self, brokers: &[(i32, i32)]) {
+        self.0.lock().expect("no panic").brokers = metadata(brokers, &[], 0).brokers;
+    }
+
+    /// A fake broker panics at any other request, such as one that changes something.
+    fn on(&self, bound: Bound) -> Bound {
+        let view = self.clone();
+        bound.on::<MetadataRequest>(move |_, _| Action::Answer(view.0.lock().expect("no panic").clone()))
+    }
+
+    async fn start(&self) -> FakeBroker {
+        self.on(Bound::new().await).start()
+    }
+}
+
+fn port(address: std::net::SocketAddr) -> i32 {
+    address.port().into()
+}
+
+async fn connect(servers: &str, properties: &[(&str, &str)]) -> Cluster {
+    let config = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", servers).file(properties.iter().copied());
+    Cluster::connect(&config.build().expect("valid"), "test").await.expect("connects")
+}
+
+/// Connects to a bootstrap server of cluster `id` that advertises these brokers.
+async fn misled(id: Option<&str>, brokers: &[(i32, i32)], properties: &[(&str, &str)]) -> (View, FakeBroker, Cluster) {
+    let view = View::new(id, brokers);
+    let bootstrap = view.start().await;
+    let cluster = connect(&bootstrap.servers(), properties).await;
+    (view, bootstrap, cluster)
+}
+
+fn id_of(broker: &Broker) -> String {
+    broker.connect().call(&MetadataRequest::default(), 12).cluster_id.expect("an id")
+}
+
+async fn refreshed_id(cluster: &Cluster) -> Result<String, ClientError> {
+    Ok(cluster.refresh(Topics::None, AutoCreate::Never).await?.cluster_id.expect("an id"))
+}
+
+/// Makes a proxy lead to another broker, and waits until the client has lost its old connection.
+async fn redirect(proxy: &Proxy, cluster: &Cluster, target: Option<&FakeBroker>) {
+    let connection = cluster.connection(1, Use::General).await.expect("connects");
+    proxy.turn(Mood::Close);
+    while !connection.is_closed() {
+        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    }
+    if let Some(target) = target {
+        proxy.forward_to(target.address);
+    }
+}
+
+#[track_caller]
+fn assert_fatal(error: &ClientError, other_id: &str) {
+    let text = error.to_string();
+    assert!(error.is(ErrorCode::InconsistentClusterId) && !error.recovery().is_retriable(), "{error:?}");
+    assert!(text.contains("cluster ours") && text.contains(other_id) && text.contains("advertised.listeners"), "{text}");
+}
+
+#[tokio::test]
+async fn no_connection_leads_to_another_cluster() {
+    let (new, old) = (Broker::start(), View::new(Some("theirs"), &[(1, 1)]).start().await);
+    for (address, other_id) in [(new.address, id_of(&new)), (old.address, "theirs".to_owned())] {
+        for properties in [&[][..], &[("metadata.cluster.check.enable", "true")], &[("metadata.recovery.strategy", "none")]] {
+            let (_, _bootstrap, cluster) = misled(Some("ours"), &[(1, port(address)), (2, closed_port().await)], properties).await;
+            assert_fatal(&cluster.any_connection().await.expect_err("rejected"), &other_id);
+            assert_fatal(&cluster.controller().await.expect_err("rejected"), &other_id);
+            for use_ in [Use::General, Use::Coordinator, Use::Fetch] {
+                assert_fatal(&cluster.connection(1, use_).await.expect_err("rejected"), &other_id);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn controllers_are_checked_too() {
+    let (_dir, other, other_controller) = crate::broker::controller_listener::node();
+    for address in [other_controller, other.address] {
+        let controller = Bound::new().await.on::<DescribeClusterRequest>(move |request, _| {
+            let node = DescribeClusterBroker { broker_id: 1, host: "127.0.0.1".to_owned(), port: port(address), ..Default::default() };
+            let (cluster_id, endpoint_type) = ("ours".to_owned(), request.endpoint_type);
+            Action::Answer(DescribeClusterResponse {
+                cluster_id,
+                brokers: vec![node],
+                controller_id: 1,
+                endpoint_type,
+                ..Default::default()
+            })
+        });
+        let controller = controller.start();
+        let config = ClientConfig::builder(ClientKind::Admin).property("bootstrap.controllers", controller.servers());
+        let cluster = Cluster::connect(&config.build().expect("valid"), "test").await.expect("connects");
+        assert_fatal(&cluster.controller().await.expect_err("rejected"), &id_of(&other));
+    }
+    // A controller accepts any ids in ApiVersions, and would serve DeleteTopics.
+    let (_, _bootstrap, cluster) = misled(Some("ours"), &[(1, port(other_controller))], &[]).await;
+    assert_fatal(&cluster.controller().await.expect_err("rejected"), &id_of(&other));
+
+    let proxy = Proxy::start().await;
+    proxy.forward_to(other_controller);
+    let config = ClientConfig::builder(ClientKind::Admin).property("bootstrap.controllers", proxy.address.to_string());
+    let own = Cluster::connect(&config.build().expect("valid"), "test").await.expect("connects");
+    assert_eq!(own.controller().await.expect("its own controller").peer(), other_controller);
+}
+
+#[tokio::test]
+async fn the_address_of_a_coordinator_is_checked() {
+    let (bound, other) = (Bound::new().await, View::new(Some("theirs"), &[(1, 1)]).start().await);
+    let port = port(other.address);
+    let broker = View::new(Some("ours"), &[(1, bound.port())]).on(bound).on::<FindCoordinatorRequest>(move |request, _| {
+        let found =
+            Coordinator { key: request.coordinator_keys[0].clone(), node_id: 2, host: "127.0.0.1".into(), port, ..Default::default() };
+        Action::Answer(FindCoordinatorResponse { coordinators: vec![found], ..Default::default() })
     });
-    let bootstrap = bootstrap.start();
-    let config = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", bootstrap.servers()).file(properties.iter().copied());
-    let cluster = Cluster::connect(&config.build().expect("valid"), "test").await.expect("connects");
-    (bootstrap, cluster)
+    let broker = broker.start();
+    let cluster = connect(&broker.servers(), &[]).await;
+    for kind in [CoordinatorKind::Group, CoordinatorKind::Transaction] {
+        let coordinator = cluster.coordinator(kind, "key").await.expect("found");
+        let error = cluster.connection(coordinator, Use::Coordinator).await.expect_err("rejected");
+        assert!(error.to_string().contains("belongs to cluster theirs, not to cluster ours"), "{error}");
+    }
 }
 
 #[tokio::test]
-async fn the_client_starts_over_and_finds_the_broker() {
-    let stranger = Broker::start();
-    let (bootstrap, cluster) = misled(&stranger, true, &[]).await;
-    let error = cluster.connection(1, Use::Fetch).await.expect_err("a stranger");
-    assert!(error.to_string().ends_with("is not broker 1 of cluster ours"), "{error}");
+async fn a_broker_whose_address_is_stale_counts_as_down() {
+    let (other, healthy) = (View::new(Some("theirs"), &[(1, 1)]).start().await, Bound::new().await);
+    let healthy_port = healthy.port();
+    let (view, bootstrap, cluster) = misled(Some("ours"), &[(1, port(other.address)), (2, healthy_port)], &[]).await;
+    let _healthy = view.on(healthy).start();
+    let error = cluster.connection(1, Use::General).await.expect_err("rejected");
+    assert!(error.recovery().is_retriable() && error.to_string().contains("belongs to cluster theirs"), "{error}");
+    assert_eq!(port(cluster.any_connection().await.expect("broker 2").peer()), healthy_port);
+
+    view.move_brokers(&[(1, port(bootstrap.address)), (2, healthy_port)]);
+    cluster.recover(&error, None, None).await;
+    assert_eq!(cluster.connection(1, Use::General).await.expect("it has moved").peer(), bootstrap.address);
+}
+
+#[tokio::test]
+async fn the_client_finds_its_only_broker_at_a_new_address() {
+    let other = View::new(Some("theirs"), &[(1, 1)]).start().await;
+    let (view, bootstrap, cluster) = misled(Some("ours"), &[(1, port(other.address))], &[]).await;
+    view.move_brokers(&[(1, port(bootstrap.address))]);
+    let error = cluster.connection(1, Use::Fetch).await.expect_err("rejected");
+    cluster.recover(&error, None, None).await;
     assert_eq!(cluster.connection(1, Use::Fetch).await.expect("found").peer(), bootstrap.address);
-    assert!(bootstrap.requests::<ApiVersionsRequest>().iter().all(|(version, _)| *version == 4), "an older broker is not checked");
 }
 
 #[tokio::test]
-async fn a_confirmed_address_counts_as_a_proxy_unless_the_check_was_asked_for() {
-    let stranger = Broker::start();
-    let (_bootstrap, cluster) = misled(&stranger, false, &[]).await;
+async fn a_client_that_has_worked_waits_until_the_address_is_right_again() {
+    let (proxy, other) = (Proxy::start().await, View::new(Some("theirs"), &[(1, 1)]).start().await);
+    let (_, bootstrap, cluster) = misled(Some("ours"), &[(1, port(proxy.address))], &[]).await;
+    proxy.forward_to(bootstrap.address);
+    redirect(&proxy, &cluster, Some(&other)).await;
+    assert!(cluster.connection(1, Use::General).await.expect_err("rejected").recovery().is_retriable());
+    assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("ours"));
+    proxy.forward_to(bootstrap.address);
     cluster.connection(1, Use::General).await.expect("accepted");
-    let (_bootstrap, cluster) = misled(&stranger, false, &[("metadata.cluster.check.enable", "true")]).await;
-    cluster.connection(1, Use::General).await.expect_err("refused");
+}
+
+#[tokio::test]
+async fn the_client_follows_a_cluster_that_is_recreated_at_its_bootstrap_address() {
+    for strategy in ["rebootstrap", "none"] {
+        let proxy = Proxy::start().await;
+        let brokers = [(1, port(proxy.address))];
+        let (old, new) = (View::new(Some("old"), &brokers).start().await, View::new(Some("new"), &brokers).start().await);
+        proxy.forward_to(old.address);
+        let servers = format!("127.0.0.1:{},{}", closed_port().await, proxy.address);
+        let cluster = connect(&servers, &[("metadata.recovery.strategy", strategy)]).await;
+        redirect(&proxy, &cluster, Some(&new)).await;
+        assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("new"), "{strategy}");
+        cluster.connection(1, Use::Fetch).await.expect("accepted");
+    }
+}
+
+#[tokio::test]
+async fn the_client_stays_with_its_cluster_if_another_takes_the_bootstrap_address() {
+    // The healthy node is either a broker that the client knows, or a second bootstrap server.
+    for is_advertised in [true, false] {
+        let (proxy, healthy) = (Proxy::start().await, Proxy::start().await);
+        let brokers = [(1, port(proxy.address)), (2, port(healthy.address))];
+        let ours = View::new(Some("ours"), &brokers[..1 + usize::from(is_advertised)]).start().await;
+        let other = View::new(Some("theirs"), &brokers[..1]).start().await;
+        proxy.forward_to(ours.address);
+        let servers = if is_advertised { proxy.address.to_string() } else { format!("{},{}", proxy.address, healthy.address) };
+        let cluster = connect(&servers, &[]).await;
+        healthy.forward_to(ours.address);
+        redirect(&proxy, &cluster, Some(&other)).await;
+        assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("ours"), "{is_advertised}");
+    }
+}
+
+#[tokio::test]
+async fn a_bootstrap_server_of_another_cluster_is_not_used_during_an_outage() {
+    let (proxy, stale) = (Proxy::start().await, Proxy::start().await);
+    let ours = View::new(Some("ours"), &[(1, port(proxy.address))]).start().await;
+    let other = View::new(Some("theirs"), &[(1, port(stale.address))]).start().await;
+    proxy.forward_to(ours.address);
+    let cluster = connect(&format!("{},{}", stale.address, proxy.address), &[]).await;
+    stale.forward_to(other.address);
+    redirect(&proxy, &cluster, None).await;
+    let error = refreshed_id(&cluster).await.expect_err("its cluster is down");
+    assert!(error.recovery().is_retriable() && error.to_string().contains("belongs to cluster theirs"), "{error}");
+    proxy.forward_to(ours.address);
+    assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("ours"));
+}
+
+#[tokio::test]
+async fn a_node_without_a_cluster_id_is_accepted() {
+    for (own_id, other_id, max_version, requests) in
+        [(Some("ours"), None, 12, 1), (Some("ours"), None, 1, 0), (None, Some("theirs"), 12, 0)]
+    {
+        let node = View::new(other_id, &[(1, 1)]).on(Bound::new().await).versions(ApiKey::Metadata, 0, max_version).start();
+        let (_, _bootstrap, cluster) = misled(own_id, &[(1, port(node.address))], &[]).await;
+        cluster.connection(1, Use::General).await.expect("accepted");
+        assert_eq!(node.requests::<MetadataRequest>().len(), requests);
+    }
+}
+
+#[tokio::test]
+async fn the_check_takes_one_request_for_each_new_connection() {
+    for (max_version, check) in [(5, Api::ApiVersions), (4, Api::Metadata)] {
+        let bound = Bound::new().await.versions(ApiKey::ApiVersions, 0, max_version).api_versions_up_to(max_version);
+        let broker = View::new(Some("ours"), &[(1, bound.port())]).on(bound).start();
+        let cluster = connect(&broker.servers(), &[]).await;
+        for use_ in [Use::General, Use::Fetch, Use::Fetch] {
+            cluster.connection(1, use_).await.expect("connects");
+        }
+        let seen: Vec<_> = broker.seen().iter().map(|seen| (seen.connection, seen.api)).collect();
+        assert_eq!(seen, [(0, Api::ApiVersions), (0, Api::Metadata), (1, Api::ApiVersions), (1, check)]);
+    }
+}
+
+#[tokio::test]
+async fn another_node_id_counts_as_a_proxy_unless_the_broker_has_moved_or_the_check_was_asked_for() {
+    let node = Broker::start();
+    let (id, brokers) = (id_of(&node), [(77, port(node.address))]);
+    let (_, _bootstrap, cluster) = misled(Some(&id), &brokers, &[]).await;
+    for use_ in [Use::General, Use::Fetch] {
+        cluster.connection(77, use_).await.expect("accepted");
+    }
+    let (_, _bootstrap, cluster) = misled(Some(&id), &brokers, &[("metadata.cluster.check.enable", "true")]).await;
+    cluster.connection(77, Use::General).await.expect_err("rejected");
+
+    let (view, bootstrap, cluster) = misled(Some(&id), &brokers, &[]).await;
+    view.move_brokers(&[(77, port(bootstrap.address))]);
+    let error = cluster.connection(77, Use::Fetch).await.expect_err("rejected");
+    assert!(error.to_string().ends_with(&format!("is not broker 77 of cluster {id}")), "{error}");
+    assert_eq!(cluster.connection(77, Use::Fetch).await.expect("found").peer(), bootstrap.address);
 }
 
 #[tokio::test]
 async fn the_check_can_be_turned_off() {
-    let stranger = Broker::start();
-    for property in [("metadata.cluster.check.enable", "false"), ("metadata.recovery.strategy", "none")] {
-        let (_bootstrap, cluster) = misled(&stranger, true, &[property]).await;
-        cluster.connection(1, Use::General).await.expect("not checked");
-    }
+    let other = Broker::start();
+    let (_, _bootstrap, cluster) = misled(Some("ours"), &[(1, port(other.address))], &[("metadata.cluster.check.enable", "false")]).await;
+    cluster.connection(1, Use::General).await.expect("not checked");
 }

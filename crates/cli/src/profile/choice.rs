@@ -7,11 +7,11 @@
 //! Invariant: a profile's login goes only to its own addresses and to the nodes that its cluster
 //! has named, unless one command line names both the profile and another address. Invariant: a
 //! guard protects its cluster however the address was given, unless the user has chosen another
-//! profile for that same address, or has chosen none and only creates a topic.
+//! profile for that same cluster, or has chosen none and only creates a topic.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use ottla_serdes::internal::{self as serdes, RegistryUrl};
 
@@ -99,6 +99,49 @@ impl Known {
         }
         let own = Addresses::parse(addresses::of(&self.properties).unwrap_or_default());
         own.contains_any(given) || own.contains_any(&nodes) || (met.is_some() && !self.has_own_id() && own.resolves_like(given))
+    }
+
+    /// Returns whether a client of this profile may follow its cluster's advertised addresses to the
+    /// cluster of `other` without noticing, because the cluster ids do not tell them apart.
+    fn may_be_misrouted_to(&self, other: &Known, met: &Seen) -> bool {
+        let is_checked = self.properties.get("metadata.cluster.check.enable").is_none_or(|value| !value.eq_ignore_ascii_case("false"));
+        let is_undetectable = match (met.id.as_deref(), other.cluster_id.as_deref()) {
+            (Some(id), Some(other_id)) if id != other_id => !is_checked,
+            (Some(id), _) => COMMON_IDS.contains(&id),
+            (None, _) => true,
+        };
+        let [own, others] = [self, other].map(|profile| Addresses::parse(addresses::of(&profile.properties).unwrap_or_default()));
+        let nodes = Addresses::parse(&met.nodes.join(","));
+        // A profile that names an advertised address is a second profile for the same cluster.
+        is_undetectable
+            && others.contains_any(&nodes)
+            && ![&nodes, &others].into_iter().any(|addresses| own.contains_any(addresses) || own.resolves_like(addresses))
+    }
+}
+
+/// The cluster that a client has reached, and the profile that guards it. It starts again if
+/// another cluster replaces the first one at the bootstrap address.
+#[derive(Default)]
+struct Reached(Mutex<Option<(Seen, OnceLock<Option<Known>>)>>);
+
+impl Reached {
+    fn meet(&self, met: Seen) {
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if state.as_ref().is_none_or(|(known, _)| met.id.is_some() && met.id != known.id) {
+            *state = Some((met, OnceLock::new()));
+        }
+    }
+
+    /// Applies the guard of the profile that `find` returns, or returns `None` before the cluster has
+    /// answered. The search waits for the first change, because it may have to resolve names.
+    fn check(
+        &self,
+        find: impl FnOnce(&Seen) -> Option<Known>,
+        allows: impl FnOnce(&Known) -> Result<(), String>,
+    ) -> Option<Result<(), String>> {
+        let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (met, profile) = state.as_ref()?;
+        Some(profile.get_or_init(|| find(met)).as_ref().map_or(Ok(()), allows))
     }
 }
 
@@ -274,11 +317,31 @@ impl Choice {
             .filter(|own| given.is_none_or(|given| Addresses::parse(own).contains_all(&Addresses::parse(given))))
             .map(str::to_owned);
         let (profile, consent, clusters) = (profile.clone(), Arc::clone(&self.consent), self.clusters.clone());
-        let met = OnceLock::new();
-        ChangeGuard::by_api(move |api| profile.allows(api, &consent)).meeting(move |id, nodes| {
-            if let Some(own) = &own {
-                met.get_or_init(|| clusters.remember(own, &seen(id, nodes)));
-            }
+        let others: Vec<Known> = self.guarded.iter().filter(|other| other.name != profile.name).cloned().collect();
+        let (reached, first_id) = (Arc::new(Reached::default()), Arc::new(OnceLock::<Option<String>>::new()));
+        let (answer, first_answer) = (Arc::clone(&reached), Arc::clone(&first_id));
+        let guard = ChangeGuard::by_api(move |api| {
+            profile.allows(api, &consent)?;
+            let find = |met: &Seen| {
+                let was_replaced = first_answer.get() != Some(&met.id);
+                let is_replacement = |other: &Known| was_replaced && other.has_own_id() && other.cluster_id == met.id;
+                others.iter().find(|other| is_replacement(other) || profile.may_be_misrouted_to(other, met)).cloned()
+            };
+            let allows = |other: &Known| {
+                let advice = "leads to its brokers: check its bootstrap address and that cluster's advertised.listeners";
+                other.allows(api, &consent).map_err(|reason| format!("{reason}; profile '{}' {advice}", profile.name))
+            };
+            answer.check(find, allows).unwrap_or(Ok(()))
+        });
+        guard.meeting(move |id, nodes| {
+            let met = seen(id, nodes);
+            first_id.get_or_init(|| {
+                if let Some(own) = &own {
+                    clusters.remember(own, &met);
+                }
+                met.id.clone()
+            });
+            reached.meet(met);
         })
     }
 
@@ -300,24 +363,18 @@ impl Choice {
         };
         let by_address = find(None);
         let name = by_address.as_ref().map(|profile| profile.name.clone()).unwrap_or_default();
-        let (met, by_answer) = (Arc::new(OnceLock::<Seen>::new()), OnceLock::new());
-        let (answer, consent) = (Arc::clone(&met), Arc::clone(&self.consent));
+        let reached = Arc::new(Reached::default());
+        let (answer, consent) = (Arc::clone(&reached), Arc::clone(&self.consent));
         let is_unchosen = self.chosen.is_none();
-        // The comparison waits for the first change, because it may have to resolve names.
         let guard = ChangeGuard::by_api(move |api| {
             // A new topic takes nothing away, so a user who works without profiles may create one.
             if is_unchosen && api == Api::CreateTopics {
                 return Ok(());
             }
-            let profile = match answer.get() {
-                Some(met) => by_answer.get_or_init(|| find(Some(met))),
-                None => &by_address,
-            };
-            profile.as_ref().map_or(Ok(()), |profile| profile.allows(api, &consent))
+            let allows = |profile: &Known| profile.allows(api, &consent);
+            answer.check(|met| find(Some(met)), allows).unwrap_or_else(|| by_address.as_ref().map_or(Ok(()), allows))
         });
-        let guard = guard.meeting(move |id, nodes| {
-            met.get_or_init(|| seen(id, nodes));
-        });
+        let guard = guard.meeting(move |id, nodes| reached.meet(seen(id, nodes)));
         Profile { name, guard: Some(guard), ..Profile::default() }
     }
 }

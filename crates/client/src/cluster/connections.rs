@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::identity::has_wrong_cluster;
 use super::{AutoCreate, Cluster, Inner, Topics};
 use crate::boxed::Boxed;
 use crate::common::random::Random;
@@ -13,7 +14,7 @@ use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
 use crate::lost_brokers::LostBrokers;
 use crate::metadata::Broker;
-use crate::pool::{self, Pool, Standing, Use, connect_any, first_of};
+use crate::pool::{self, Pool, Standing, Use, first_of};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
@@ -54,23 +55,25 @@ impl Cluster {
                 Ok(connection) => return Ok(connection),
                 Err(errors) => errors.into_iter().flat_map(|error: ConnectFailures| error.failures).collect(),
             };
-            if !may_bootstrap {
+            // Only the bootstrap servers can tell a recreated cluster from a wrong address.
+            if !may_bootstrap && !has_wrong_cluster(&failures) {
                 return Err(ConnectFailures { failures }.into());
             }
             let mut options = self.inner.pool.options().clone();
             if let Some(deadline) = self.deadline {
                 options.setup_timeout = options.setup_timeout.min(deadline.saturating_duration_since(Instant::now()));
             }
-            match connect_any(&self.inner.bootstrap, &options, self.inner.pool.credentials()).await {
-                Ok((connection, _)) => {
+            match self.connect_to_bootstrap_server(&options, &failures).await {
+                Ok(connection) => {
                     self.learn_features(&connection);
                     Ok(self.lent(connection))
                 }
-                Err(mut error) => {
+                Err(ClientError::Connect(mut error)) => {
                     failures.retain(|failure| error.failures.iter().all(|other| other.server != failure.server));
                     error.failures.extend(failures);
                     Err(error.into())
                 }
+                Err(error) => Err(error),
             }
         })
     }
@@ -115,7 +118,14 @@ impl Cluster {
             }
             let pool = self.own.as_ref().filter(|(own, _)| *own == use_).map_or(&self.inner.pool, |(_, pool)| pool);
             match broker {
-                Some(broker) => Ok(self.connection_to(pool, &broker, use_).await?),
+                Some(broker) => match self.connection_to(pool, &broker, use_).await {
+                    Err(error) if has_wrong_cluster(&error.failures) && !self.has_reached_broker() => {
+                        // This fails with a fatal error if no other broker is reachable either.
+                        self.any_connection().await?;
+                        Err(error.into())
+                    }
+                    outcome => Ok(outcome?),
+                },
                 None => {
                     // Metadata leaves out a broker that is down, so this cannot say whether it exists.
                     let message = format!("broker {broker_id} is not among the running brokers");

@@ -1,42 +1,74 @@
-//! Checks that a new connection has reached the broker that the metadata names, and not another one
-//! that has taken over its address (KIP-1242). Source: `NetworkClient.handleApiVersionsResponse`.
+//! Checks that a new connection has reached the client's cluster, and the broker that the metadata
+//! names (KIP-1242). Source: `NetworkClient.handleApiVersionsResponse`.
 //!
-//! The check is a second ApiVersions request, because Kafka ignores the ids before a login. Brokers
-//! that lack version 5 do not get it.
+//! Invariant: once the client knows its cluster id, no caller gets a connection to a node that
+//! reports another one. The client moves to another cluster only if its own was recreated: no known
+//! broker and no bootstrap server answers for the old id, and the bootstrap server that last did
+//! reports a new one.
 //!
-//! Differs: behind a proxy that changes ids, or serves several brokers at one address, Kafka's client
-//! starts over for ever. This one accepts an address that the bootstrap servers confirm, unless the
-//! user has set `metadata.cluster.check.enable`.
+//! The check normally takes one round trip. A broker with ApiVersions 5 compares both ids itself, in
+//! a second request, because Kafka ignores them before a login. Other nodes are asked for their
+//! cluster id.
+//!
+//! Differs: Kafka's client checks neither controllers nor brokers before 4.4. Behind a proxy that
+//! changes node ids, or serves several brokers at one address, it rebootstraps forever. This one
+//! accepts another node id at an address that the bootstrap servers confirm, unless the user has set
+//! `metadata.cluster.check.enable`.
 
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::{AutoCreate, Cluster, Topics, metadata_request};
+use tokio::time::Instant;
+
+use super::{AutoCreate, Cluster, Topics, controllers, metadata_request};
 use crate::boxed::Boxed;
 use crate::config::ClientConfig;
-use crate::conn::{ConnectError, Connection, RequestError, api_versions_request};
-use crate::error::ClientError;
+use crate::conn::{
+    ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Disconnect, RequestError, api_versions_request,
+};
+use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
-use crate::pool::connect_any;
+use crate::pool::{connect_any, connect_any_except, text};
+use crate::protocol::api_key::ApiKey;
 use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{ApiVersionsRequest, MetadataRequest};
+use crate::protocol::messages::{ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse};
 
 const PROPERTY: &str = "metadata.cluster.check.enable";
 
 /// The first version of ApiVersions with the ids.
-const FIRST_VERSION: i16 = 5;
+const API_VERSIONS_WITH_IDS: i16 = 5;
+/// The first version of Metadata with the cluster id.
+const METADATA_WITH_ID: i16 = 2;
+/// The first version of DescribeCluster that describes controllers.
+const DESCRIBE_CONTROLLERS: i16 = 1;
 
 pub(super) struct IdentityCheck {
+    /// Another node id leads to a rebootstrap, so it is only checked if the client may do that.
+    checks_node_id: bool,
     allows_proxies: bool,
     /// The brokers whose addresses were accepted although another node answered there.
     proxied: Mutex<Vec<Broker>>,
+    /// Whether an advertised address has ever led to this cluster.
+    has_reached_broker: AtomicBool,
+    /// The index of the bootstrap server that last answered for this cluster.
+    last_bootstrap_server: AtomicUsize,
 }
 
 impl IdentityCheck {
-    /// Returns `None` if the check is off. Controllers do not support it.
-    pub(super) fn new(config: &ClientConfig) -> Option<IdentityCheck> {
-        let is_on = config.boolean(PROPERTY) && !config.uses_controllers();
-        is_on.then(|| IdentityCheck { allows_proxies: !config.is_set(PROPERTY), proxied: Mutex::default() })
+    /// Returns `None` if the check is off.
+    pub(super) fn new(config: &ClientConfig, rebootstraps: bool) -> Option<IdentityCheck> {
+        config.boolean(PROPERTY).then(|| IdentityCheck {
+            checks_node_id: rebootstraps && !config.uses_controllers(),
+            allows_proxies: !config.is_set(PROPERTY),
+            proxied: Mutex::default(),
+            has_reached_broker: AtomicBool::new(false),
+            last_bootstrap_server: AtomicUsize::new(0),
+        })
+    }
+
+    pub(super) fn note_reached_broker(&self) {
+        self.has_reached_broker.store(true, Ordering::Relaxed);
     }
 
     fn proxied(&self) -> MutexGuard<'_, Vec<Broker>> {
@@ -45,7 +77,23 @@ impl IdentityCheck {
 }
 
 impl Cluster {
-    /// Fails, and returns to the bootstrap servers, if `connection` does not lead to `broker`.
+    /// Returns the check and the id that nodes must have, or `None` if there is nothing to compare.
+    fn expected_id(&self) -> Option<(&IdentityCheck, String)> {
+        Some((self.inner.identity_check.as_ref()?, self.metadata().cluster_id.clone().filter(|id| !id.is_empty())?))
+    }
+
+    /// Returns whether an advertised address has ever led to this cluster.
+    pub(super) fn has_reached_broker(&self) -> bool {
+        self.inner.identity_check.as_ref().is_none_or(|check| check.has_reached_broker.load(Ordering::Relaxed))
+    }
+
+    /// Fails if `connection` leads to another cluster.
+    pub(crate) async fn check_cluster_id(&self, connection: &Connection, limit: Duration) -> Result<(), ConnectError> {
+        let Some((_, expected)) = self.expected_id() else { return Ok(()) };
+        compare(&expected, &describe(connection, limit).await?)
+    }
+
+    /// Fails if `connection` does not lead to `broker`.
     #[inline(never)]
     pub(super) fn check_identity<'a>(
         &'a self,
@@ -54,51 +102,164 @@ impl Cluster {
         limit: Duration,
     ) -> Boxed<'a, Result<(), ConnectError>> {
         Box::pin(async move {
-            let (Some(check), Some(cluster_id)) = (&self.inner.identity_check, self.metadata().cluster_id.clone()) else { return Ok(()) };
-            let can_check = connection.version_of::<ApiVersionsRequest>().is_ok_and(|version| version >= FIRST_VERSION);
-            if !can_check || check.proxied().contains(broker) {
-                return Ok(());
+            let Some((check, cluster_id)) = self.expected_id() else { return Ok(()) };
+            // A controller, which serves no Metadata, accepts any ids.
+            let compares_ids = connection.served().serves(ApiKey::Metadata)
+                && connection.version_of::<ApiVersionsRequest>().is_ok_and(|version| version >= API_VERSIONS_WITH_IDS);
+            let mut verdict = None;
+            if check.checks_node_id && compares_ids && !check.proxied().contains(broker) {
+                let request = ApiVersionsRequest { cluster_id: Some(cluster_id.clone()), node_id: broker.id, ..api_versions_request() };
+                let response = connection.send_within(&request, limit).await.map_err(|error| while_connecting(error.into()))?;
+                verdict = Some(ErrorCode::from_code(response.error_code));
             }
-            let request = ApiVersionsRequest { cluster_id: Some(cluster_id.clone()), node_id: broker.id, ..api_versions_request() };
-            let response = connection.send_within(&request, limit).await.map_err(while_connecting)?;
-            if response.error_code != ErrorCode::RebootstrapRequired.code() {
-                return Ok(());
+            if verdict != Some(ErrorCode::None) {
+                compare(&cluster_id, &describe(&connection, limit).await?)?;
             }
-            let mismatch = format!("the node at this address is not broker {} of cluster {cluster_id}", broker.id);
-            let is_proxied = if check.allows_proxies { self.is_announced(broker, &cluster_id, limit).await } else { Ok(false) };
-            match is_proxied {
-                Ok(true) => {
-                    tracing::warn!(
-                        "{}:{}: {mismatch}; check advertised.listeners, or set {PROPERTY}=false behind a proxy",
-                        broker.host,
-                        broker.port
-                    );
-                    check.proxied().push(broker.clone());
-                    return Ok(());
-                }
-                Ok(false) => self.rebootstrap(),
-                // The other brokers are the only way into the cluster now, so the client keeps them.
-                Err(error) => tracing::debug!(%error, "the bootstrap servers do not answer"),
+            check.note_reached_broker();
+            if verdict == Some(ErrorCode::RebootstrapRequired) {
+                self.accept_proxy(check, broker, &cluster_id, limit).await?;
             }
-            Err(ConnectError::Io(mismatch))
+            Ok(())
         })
     }
 
-    /// Returns whether the bootstrap servers still name this cluster, and this address for the broker.
-    /// It bypasses the cache, because a refresh of the cache may be what waits for the connection.
-    async fn is_announced(&self, broker: &Broker, cluster_id: &str, limit: Duration) -> Result<bool, ClientError> {
-        let (connection, _) = connect_any(&self.inner.bootstrap, self.inner.pool.options(), self.inner.pool.credentials()).await?;
-        let request = metadata_request(Topics::None, AutoCreate::Never, connection.version_of::<MetadataRequest>()?);
-        let response = connection.send_within(&request, limit).await?;
-        let is_there = response.brokers.iter().any(|it| it.node_id == broker.id && it.host == broker.host && it.port == broker.port);
-        Ok(is_there && response.cluster_id.as_deref() == Some(cluster_id))
+    /// Handles another node of this cluster at the address of `broker`. Fails unless it is a proxy.
+    async fn accept_proxy(&self, check: &IdentityCheck, broker: &Broker, cluster_id: &str, limit: Duration) -> Result<(), ConnectError> {
+        let mismatch = format!("the node at this address is not broker {} of cluster {cluster_id}", broker.id);
+        let is_proxied = if check.allows_proxies { self.is_announced(broker, cluster_id, limit).await } else { Some(false) };
+        match is_proxied {
+            Some(true) => {
+                tracing::warn!("{}:{}: {mismatch}; check advertised.listeners unless this is a proxy", broker.host, broker.port);
+                check.proxied().push(broker.clone());
+                return Ok(());
+            }
+            Some(false) => self.rebootstrap(),
+            // The other brokers are the only way into the cluster now, so the client keeps them.
+            None => tracing::debug!("the bootstrap servers do not answer for this cluster"),
+        }
+        Err(ConnectError::Io(mismatch))
+    }
+
+    /// Returns whether the bootstrap servers still name this address for the broker, or `None` if
+    /// they do not answer for this cluster. It bypasses the cache, because a refresh of the cache may
+    /// be what waits for the connection.
+    async fn is_announced(&self, broker: &Broker, cluster_id: &str, limit: Duration) -> Option<bool> {
+        let (connection, _) = connect_any(&self.inner.bootstrap, self.inner.pool.options(), self.inner.pool.credentials()).await.ok()?;
+        let response = describe(&connection, limit).await.ok()?;
+        compare(cluster_id, &response).ok()?;
+        Some(response.brokers.iter().any(|it| it.node_id == broker.id && it.host == broker.host && it.port == broker.port))
+    }
+
+    /// Connects to a bootstrap server of this cluster, or of the one that has replaced it.
+    /// `of_brokers` says why each known broker has failed.
+    pub(super) async fn connect_to_bootstrap_server(
+        &self,
+        options: &ConnectionOptions,
+        of_brokers: &[ConnectFailure],
+    ) -> Result<Connection, ClientError> {
+        let (servers, credentials) = (&self.inner.bootstrap, self.inner.pool.credentials());
+        let Some((check, expected)) = self.expected_id() else {
+            let (connection, index) = connect_any(servers, options, credentials).await?;
+            if let Some(check) = &self.inner.identity_check {
+                check.last_bootstrap_server.store(index, Ordering::Relaxed);
+            }
+            return Ok(connection);
+        };
+        let (mut rejected, mut failures, mut replacement) = (Vec::new(), Vec::new(), None);
+        let start = Instant::now();
+        loop {
+            // All servers together get one setup timeout, as they do at the first contact.
+            let options = ConnectionOptions { setup_timeout: options.setup_timeout.saturating_sub(start.elapsed()), ..options.clone() };
+            let (connection, index) = match connect_any_except(servers, &rejected, &options, credentials).await {
+                Ok(connected) => connected,
+                Err(unreachable) => {
+                    failures.extend(unreachable.failures);
+                    break;
+                }
+            };
+            let (server, address) = (text(&servers[index]), connection.peer());
+            let error = match describe(&connection.clone().until(self.deadline), self.inner.pool.options().setup_timeout).await {
+                Err(error) => error,
+                Ok(response) => match compare(&expected, &response) {
+                    Ok(()) => {
+                        check.last_bootstrap_server.store(index, Ordering::Relaxed);
+                        return self.check_advertised_listeners(&server, &response, of_brokers).map(|()| connection);
+                    }
+                    Err(error) => {
+                        if index == check.last_bootstrap_server.load(Ordering::Relaxed) {
+                            replacement = Some((connection, response));
+                        }
+                        error
+                    }
+                },
+            };
+            rejected.push(address);
+            failures.push(ConnectFailure { server, address: Some(address), error });
+        }
+        let Some((connection, response)) = replacement else { return Err(ConnectFailures { failures }.into()) };
+        self.switch_cluster(&expected, &response)?;
+        Ok(connection)
+    }
+
+    /// Fails with a fatal error if the cluster advertises an address of another cluster, and none that
+    /// has ever worked. If one has worked, the address may only be stale, so its broker counts as down.
+    fn check_advertised_listeners(&self, server: &str, cluster: &MetadataResponse, failures: &[ConnectFailure]) -> Result<(), ClientError> {
+        if self.has_reached_broker() {
+            return Ok(());
+        }
+        let advertised: Vec<String> =
+            cluster.brokers.iter().filter_map(|it| Some(text(&(it.host.clone(), u16::try_from(it.port).ok()?)))).collect();
+        for failure in failures.iter().filter(|failure| advertised.contains(&failure.server)) {
+            if let ConnectError::Disconnected(Disconnect::WrongCluster { expected, found }) = &failure.error {
+                let message = format!(
+                    "cluster {expected} at {server} advertises {}, which belongs to cluster {found}; \
+                     set advertised.listeners to an address at which clients reach the first cluster",
+                    failure.server
+                );
+                return Err(ApiError::new(ErrorCode::InconsistentClusterId, Some(message)).into());
+            }
+        }
+        Ok(())
     }
 }
 
-fn while_connecting(error: RequestError) -> ConnectError {
+/// Returns whether one of the addresses has led to another cluster.
+pub(super) fn has_wrong_cluster(failures: &[ConnectFailure]) -> bool {
+    failures.iter().any(|failure| matches!(failure.error, ConnectError::Disconnected(Disconnect::WrongCluster { .. })))
+}
+
+/// Asks a broker or a controller for its cluster's id and nodes. The result is empty if the node is
+/// too old to report an id.
+fn describe(connection: &Connection, limit: Duration) -> Boxed<'_, Result<MetadataResponse, ConnectError>> {
+    Box::pin(async move {
+        let response = match (connection.version_of::<MetadataRequest>(), connection.version_of::<DescribeClusterRequest>()) {
+            (Ok(version @ METADATA_WITH_ID..), _) => {
+                connection.send_within(&metadata_request(Topics::None, AutoCreate::Never, version), limit).await.map_err(ClientError::from)
+            }
+            (Err(_), Ok(DESCRIBE_CONTROLLERS..)) => {
+                controllers(&connection.clone().until(Instant::now().checked_add(limit)), Topics::None).await
+            }
+            _ => Ok(MetadataResponse::default()),
+        };
+        response.map_err(while_connecting)
+    })
+}
+
+/// Fails if the response has another cluster id. A node without an id passes.
+fn compare(expected: &str, response: &MetadataResponse) -> Result<(), ConnectError> {
+    match response.cluster_id.as_deref() {
+        Some(found) if !found.is_empty() && found != expected => {
+            Err(Disconnect::WrongCluster { expected: expected.into(), found: found.into() }.into())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn while_connecting(error: ClientError) -> ConnectError {
     match error {
-        RequestError::Disconnected { reason, .. } => reason.into(),
-        RequestError::TimedOut { timeout, .. } => ConnectError::TimedOut(timeout),
+        ClientError::Request(RequestError::Disconnected { reason, .. }) => reason.into(),
+        ClientError::Request(RequestError::TimedOut { timeout, .. }) => ConnectError::TimedOut(timeout),
+        ClientError::Api(error) => ConnectError::Refused(error.code),
         error => ConnectError::Io(error.to_string()),
     }
 }

@@ -148,7 +148,7 @@ impl Cluster {
                     bootstrap,
                     controllers: config.uses_controllers(),
                     rebootstrap_after: rebootstraps.then(|| config.millis("metadata.recovery.rebootstrap.trigger.ms")),
-                    identity_check: IdentityCheck::new(config).filter(|_| rebootstraps),
+                    identity_check: IdentityCheck::new(config, rebootstraps),
                     metadata_wanted: Mutex::default(),
                     keeps_contact: AtomicBool::new(false),
                     max_age: config.millis("metadata.max.age.ms"),
@@ -286,10 +286,7 @@ impl Cluster {
                 let message = "the broker does not know the cluster yet: it is starting, or this listener is not in advertised.listeners";
                 return Err(ApiError::new(ErrorCode::LeaderNotAvailable, Some(message.to_owned())).into());
             }
-            if let Some(guard) = &self.inner.guard {
-                let nodes = response.brokers.iter().map(|node| format!("{}:{}", node.host, node.port));
-                guard.meets(response.cluster_id.as_deref(), nodes).map_err(|(api, reason)| RequestError::Guarded { api, reason })?;
-            }
+            self.inform_guard(&response)?;
             self.replace(|metadata| Some(metadata.updated(&response, version, matches!(topics, Topics::All))));
             if let Ok(mut fetched) = self.inner.brokers_fetched.lock() {
                 *fetched = Instant::now();
@@ -300,6 +297,33 @@ impl Cluster {
             self.adopt(&response, connection).await;
             Ok(response)
         })
+    }
+
+    /// Tells the guard which cluster the client has reached. Fails if it must not work there.
+    fn inform_guard(&self, response: &MetadataResponse) -> Result<(), RequestError> {
+        let Some(guard) = &self.inner.guard else { return Ok(()) };
+        let nodes = response.brokers.iter().map(|node| format!("{}:{}", node.host, node.port));
+        guard.meets(response.cluster_id.as_deref(), nodes).map_err(|(api, reason)| RequestError::Guarded { api, reason })
+    }
+
+    /// Continues with the cluster that has replaced `old_id` at the bootstrap servers.
+    fn switch_cluster(&self, old_id: &str, new: &MetadataResponse) -> Result<(), RequestError> {
+        self.inform_guard(new)?;
+        // Several calls may find the new cluster at the same time.
+        let is_first = self.has_replaced(|metadata| {
+            let mut next = metadata.without_brokers();
+            next.cluster_id.clone_from(&new.cluster_id);
+            (metadata.cluster_id.as_deref() == Some(old_id)).then_some(next)
+        });
+        if is_first {
+            let new_id = new.cluster_id.as_deref().unwrap_or_default();
+            tracing::warn!("cluster {new_id} has replaced cluster {old_id} at the bootstrap servers; continuing with the new one");
+            self.inner.pool.close();
+            if let Ok(mut features) = self.inner.features.lock() {
+                *features = (-1, HashMap::new());
+            }
+        }
+        Ok(())
     }
 
     /// Returns to the bootstrap servers if no broker has sent metadata for
@@ -322,6 +346,9 @@ impl Cluster {
             |host: &str| host.parse().is_ok_and(|address: std::net::IpAddr| address == ip) || (host == "localhost" && ip.is_loopback());
         let mut matching = response.brokers.iter().filter(|broker| broker.port == i32::from(port) && same(&broker.host));
         if let (Some(broker), None) = (matching.next(), matching.next()) {
+            if let Some(check) = &self.inner.identity_check {
+                check.note_reached_broker();
+            }
             self.inner.pool.adopt(broker.node_id, &broker.host, port, connection.until(None)).await;
         }
     }

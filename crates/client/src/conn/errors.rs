@@ -37,6 +37,9 @@ pub enum Disconnect {
     ClosedHere,
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
+    /// The node has another cluster id than the cluster that the client is connected to.
+    #[error("belongs to cluster {found}, not to cluster {expected}: check advertised.listeners and the bootstrap servers")]
+    WrongCluster { expected: Box<str>, found: Box<str> },
 }
 
 impl Disconnect {

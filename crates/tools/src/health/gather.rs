@@ -56,8 +56,13 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
         return Err(Failure::new("controllers do not describe partitions").advise("give brokers with --bootstrap-server").into());
     }
     let options = ConnectionOptions { setup_timeout: limit, request_timeout: limit, ..ConnectionOptions::new(config, CLIENT_ID) };
-    let route =
-        |host: &str, port: i32| Route { host: host.to_owned(), port, options: options.clone(), credentials: config.credentials().clone() };
+    let route = |host: &str, port: i32| Route {
+        cluster: cluster.clone(),
+        host: host.to_owned(),
+        port,
+        options: options.clone(),
+        credentials: config.credentials().clone(),
+    };
 
     let routes: Vec<(i32, Route)> = cluster.metadata().brokers.values().map(|it| (it.id, route(&it.host, it.port))).collect();
     let mut visits = Visits::default();
@@ -160,6 +165,7 @@ fn without_address() -> Broker {
 /// All that a task needs to connect to one broker.
 #[derive(Clone)]
 struct Route {
+    cluster: Cluster,
     host: String,
     port: i32,
     options: ConnectionOptions,
@@ -171,7 +177,7 @@ impl Route {
         let Ok(port) = u16::try_from(self.port) else {
             return Err(Unreachable { reason: format!("it advertises the port {}", self.port), has_expired: false });
         };
-        let connected = ottla_client::internal::connect(&self.host, port, &self.options, &self.credentials).await;
+        let connected = ottla_client::internal::connect(&self.cluster, (&self.host, port), &self.options, &self.credentials).await;
         connected.map_err(|failures| unreachable(&ClientError::Connect(failures)))
     }
 

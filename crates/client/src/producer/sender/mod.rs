@@ -29,10 +29,11 @@ use super::transactions::{Job, JobResponse};
 use crate::cluster::{AutoCreate, Cluster, Topics};
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
-use crate::conn::Connection;
+use crate::conn::{Connection, RequestError};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Metadata;
 use crate::pool::Use;
+use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use crate::protocol::records::Records;
@@ -323,7 +324,7 @@ impl Sender {
                     Err(error) => {
                         tracing::debug!(broker, %error, "cannot connect");
                         self.refresh_wanted = true;
-                        self.shared.set_last_error(error);
+                        self.cannot_reach_cluster(error);
                     }
                 }
             }
@@ -365,7 +366,7 @@ impl Sender {
                     Err(error) => {
                         self.refresh_wanted = true;
                         self.refresh_failures += 1;
-                        self.shared.set_last_error(error);
+                        self.cannot_reach_cluster(error);
                     }
                 }
                 // This also applies after a success, so that the client does not ask in a tight
@@ -373,6 +374,14 @@ impl Sender {
                 self.refresh_after = self.refreshed + self.backoff.pause(self.refresh_failures);
             }
         }
+    }
+
+    /// Lets the records wait for the cluster, unless it is one that they must not be sent to.
+    fn cannot_reach_cluster(&mut self, error: ClientError) {
+        if error.is(ErrorCode::InconsistentClusterId) || matches!(error, ClientError::Request(RequestError::Guarded { .. })) {
+            self.fail_all(&error);
+        }
+        self.shared.set_last_error(error);
     }
 
     /// Does what transactions need: fails batches that will not be sent any more, and starts the
