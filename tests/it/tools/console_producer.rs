@@ -1,14 +1,10 @@
 //! `kafka-console-producer` against a broker.
 
-use std::fs::File;
-use std::io::{Read, Write};
 use std::process::Stdio;
-use std::time::Duration;
 
 use ottla::protocol::batch::Batches;
 use ottla::protocol::compression::Compression;
 use ottla::protocol::records::Records;
-use rustix::pty::OpenptFlags;
 use tokio::io::AsyncWriteExt;
 
 use super::call;
@@ -296,35 +292,6 @@ async fn mistakes_in_the_arguments_are_named_in_kafkas_words() {
         "! kafka-console-producer: the line reader has no property pars.key; did you mean parse.key?"
     );
     assert!(of("--topic t --bootstrap-server 127.0.0.1:1 --max-block-ms 300").await.contains("is a broker running there?"));
-}
-
-/// On a terminal, where a line editor reads them.
-#[tokio::test]
-async fn lines_that_are_pasted_all_arrive() {
-    let broker = Broker::start();
-    broker.connect().create_topic("t", 1);
-    let terminal = rustix::pty::openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
-    rustix::pty::grantpt(&terminal).and_then(|()| rustix::pty::unlockpt(&terminal)).expect("a terminal of our own");
-    let name = rustix::pty::ptsname(&terminal, Vec::new()).expect("it has a name").into_string().expect("in ASCII");
-    let inside = || Stdio::from(File::options().read(true).write(true).open(&name).expect("the terminal opens"));
-    let mut call = call(&format!("kafka-console-producer --topic t --bootstrap-server {}", broker.address)).variable("TERM", "xterm");
-    let _child = call.command.stdin(inside()).stdout(inside()).kill_on_drop(true).spawn().expect("starts");
-
-    let mut terminal = File::from(terminal);
-    let mut prompt = [0; 1];
-    while prompt != *b">" {
-        terminal.read_exact(&mut prompt).expect("it prompts");
-    }
-    terminal.write_all("one\rOlá\r\r😀\rfive\r".as_bytes()).expect("it takes text");
-    let expected = ["'one'", "'Ol\\xc3\\xa1'", "''", "'\\xf0\\x9f\\x98\\x80'", "'five'"];
-    let expected: Vec<String> = expected.iter().enumerate().map(|(offset, value)| format!("{offset} [] - {value}")).collect();
-    let all_arrived = async {
-        while log(&broker, "t", 0) != expected {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let arrived = tokio::time::timeout(Duration::from_secs(60), all_arrived).await;
-    assert!(arrived.is_ok(), "only these arrived: {:?}", log(&broker, "t", 0));
 }
 
 #[tokio::test]

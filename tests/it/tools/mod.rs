@@ -40,6 +40,8 @@ mod metadata_quorum;
 mod metadata_shell;
 mod names;
 mod narrow;
+#[cfg(target_os = "linux")]
+mod pasting;
 mod perf;
 mod profile;
 mod queries;
@@ -69,6 +71,7 @@ mod transactional_message_copier;
 mod transactions;
 mod verifiable;
 mod waiting;
+mod wrong_cluster;
 
 use std::io::{Seek, Write};
 use std::path::{Path, PathBuf};

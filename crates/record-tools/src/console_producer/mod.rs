@@ -304,34 +304,30 @@ impl<'a> Sending<'a> {
 
     /// Sends lines that a user types.
     async fn typed(&mut self, session: &mut Session) -> anyhow::Result<Option<Exit>> {
-        let (mut prompt, above) = Prompt::open()?;
-        // Messages must appear above the line that the user is typing, and not inside it.
-        let err = above.filter(|_| session.terminals.stderr).map(|above| std::mem::replace(&mut session.err, above));
-        let ended = self.prompted(session, &mut prompt).await;
-        if let Some(err) = err {
-            session.err = err;
-        }
-        ended
-    }
-
-    async fn prompted(&mut self, session: &mut Session, prompt: &mut Prompt) -> anyhow::Result<Option<Exit>> {
+        let mut prompt = Prompt::open(session.variable("TERM"), self.longest_line()).context("cannot read from the terminal")?;
         let mut notices = Notices::of(self.producer.cluster());
         loop {
             let outcomes = Arc::clone(&self.outcomes);
             let typed = tokio::select! {
                 typed = prompt.next() => typed.context("cannot read from the terminal")?,
                 () = outcomes.news.notified() => {
+                    prompt.hide()?;
                     self.report_failures(session);
                     continue;
                 }
                 notice = notices.next(), if !session.quiet() => {
+                    prompt.hide()?;
                     session.warn(notice);
                     continue;
                 }
             };
             self.read_ms = None;
             match typed {
-                Typed::Line(line) => self.line(session, line.as_bytes()).await?,
+                Typed::Line(line) => self.line(session, &line).await?,
+                Typed::TooLong => {
+                    self.line += 1;
+                    self.too_long(self.line)?;
+                }
                 Typed::End => return Ok(None),
                 Typed::Interrupted => return Ok(Some(Exit::INTERRUPTED)),
             }

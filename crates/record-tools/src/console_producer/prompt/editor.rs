@@ -1,0 +1,292 @@
+//! The line that the user is typing, and the history. This file does no I/O.
+
+use std::collections::VecDeque;
+use std::mem::{replace, take};
+
+use memchr::memmem;
+use unicode_width::UnicodeWidthStr;
+
+use super::Typed;
+use super::keys::{self, Key, Motion};
+use crate::output::{Cut, cut};
+use crate::terminal::printable;
+
+const HISTORY_LINES: usize = 100;
+
+/// A key that the editor cannot handle by itself.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    Typed(Typed),
+    ClearScreen,
+    Suspend,
+}
+
+/// The previous key, where it changes the meaning of the next one.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Previous {
+    #[default]
+    Other,
+    CarriageReturn,
+    /// Ctrl-D has deleted a character, so holding it down must not send the line.
+    Deletion,
+    /// Ctrl-D at the end of a line.
+    EndOfInput,
+}
+
+#[derive(Default)]
+pub(super) struct Editor {
+    /// Bytes from the terminal, of which the first `consumed` are handled.
+    input: Vec<u8>,
+    consumed: usize,
+    previous: Previous,
+    line: Vec<u8>,
+    cursor: usize,
+    max_length: usize,
+    /// Whether text was dropped because of `max_length`.
+    is_too_long: bool,
+    deleted: Vec<u8>,
+    /// The newest line first.
+    history: VecDeque<Vec<u8>>,
+    /// The index of the recalled line, and the text that was typed before.
+    recalled: Option<(usize, Vec<u8>)>,
+}
+
+impl Editor {
+    pub(super) fn new(max_length: usize) -> Editor {
+        Editor { max_length, ..Editor::default() }
+    }
+
+    pub(super) fn feed(&mut self, bytes: &[u8]) {
+        self.input.drain(..take(&mut self.consumed));
+        self.input.extend_from_slice(bytes);
+    }
+
+    /// Handles keys up to the next event. Returns `None` when it needs more input.
+    pub(super) fn next(&mut self) -> Option<Event> {
+        let input = take(&mut self.input);
+        let mut event = None;
+        while event.is_none()
+            && let Some((key, length)) = keys::decode(&input[self.consumed..])
+        {
+            let first_byte = input[self.consumed];
+            self.consumed += length;
+            event = self.press(key, first_byte);
+        }
+        self.input = input;
+        event
+    }
+
+    fn press(&mut self, key: Key<'_>, first_byte: u8) -> Option<Event> {
+        let previous = take(&mut self.previous);
+        match key {
+            Key::Text(text) => self.insert(text),
+            Key::Enter if first_byte == b'\n' && previous == Previous::CarriageReturn => {}
+            Key::Enter => {
+                if first_byte == b'\r' {
+                    self.previous = Previous::CarriageReturn;
+                }
+                return Some(Event::Typed(self.finish_line()));
+            }
+            Key::Move(motion) => self.cursor = self.target(motion),
+            Key::Delete(motion) => self.delete(motion),
+            Key::Yank => self.insert(&self.deleted.clone()),
+            Key::Older => self.recall_older(false),
+            Key::Search => self.recall_older(true),
+            Key::Newer => self.recall_newer(),
+            Key::EndOfInput if self.line.is_empty() => return Some(Event::Typed(Typed::End)),
+            Key::EndOfInput if self.cursor < self.line.len() || previous == Previous::Deletion => {
+                self.delete(Motion::Right);
+                self.previous = Previous::Deletion;
+            }
+            // As with Kafka's tool, a second Ctrl-D sends an unfinished line and ends the input.
+            Key::EndOfInput if previous == Previous::EndOfInput => {
+                self.consumed -= 1;
+                return Some(Event::Typed(self.finish_line()));
+            }
+            Key::EndOfInput => self.previous = Previous::EndOfInput,
+            Key::Interrupt => return Some(Event::Typed(Typed::Interrupted)),
+            Key::ClearScreen => return Some(Event::ClearScreen),
+            Key::Suspend => return Some(Event::Suspend),
+            Key::Unknown => {}
+        }
+        None
+    }
+
+    fn insert(&mut self, text: &[u8]) {
+        if self.is_too_long || self.line.len() + text.len() > self.max_length {
+            self.is_too_long = true;
+            return;
+        }
+        self.line.splice(self.cursor..self.cursor, text.iter().copied());
+        self.cursor += text.len();
+    }
+
+    fn delete(&mut self, motion: Motion) {
+        let target = self.target(motion);
+        let (start, end) = (target.min(self.cursor), target.max(self.cursor));
+        let deleted: Vec<u8> = self.line.drain(start..end).collect();
+        if !matches!(motion, Motion::Left | Motion::Right) {
+            self.deleted = deleted;
+        }
+        self.cursor = start;
+        self.is_too_long &= !self.line.is_empty();
+    }
+
+    /// Returns the position to which a motion leads.
+    fn target(&self, motion: Motion) -> usize {
+        let (before, after) = self.line.split_at(self.cursor);
+        let starts_character = |byte: &u8| !(0x80..0xc0).contains(byte);
+        let is_in_word = |byte: &u8| match motion {
+            Motion::FieldLeft => !byte.is_ascii_whitespace(),
+            _ => byte.is_ascii_alphanumeric() || !byte.is_ascii(),
+        };
+        match motion {
+            Motion::Start => 0,
+            Motion::End => self.line.len(),
+            Motion::Left => before.iter().rposition(starts_character).unwrap_or(0),
+            Motion::Right => self.line.len() - after.iter().skip(1).skip_while(|byte| !starts_character(byte)).count(),
+            Motion::WordLeft | Motion::FieldLeft => {
+                before.iter().rev().skip_while(|byte| !is_in_word(byte)).skip_while(|byte| is_in_word(byte)).count()
+            }
+            Motion::WordRight => {
+                self.line.len() - after.iter().skip_while(|byte| !is_in_word(byte)).skip_while(|byte| is_in_word(byte)).count()
+            }
+        }
+    }
+
+    fn finish_line(&mut self) -> Typed {
+        let is_too_long = self.is_too_long;
+        let line = self.replace_line(Vec::new());
+        self.recalled = None;
+        if is_too_long {
+            return Typed::TooLong;
+        }
+        if !line.is_empty() && self.history.front() != Some(&line) {
+            self.history.truncate(HISTORY_LINES - 1);
+            self.history.push_front(line.clone());
+        }
+        Typed::Line(line)
+    }
+
+    fn recall_older(&mut self, is_search: bool) {
+        let (start, typed) = self.recalled.as_ref().map_or((0, &self.line), |(index, typed)| (index + 1, typed));
+        let found = (start..self.history.len()).find(|index| !is_search || memmem::find(&self.history[*index], typed).is_some());
+        // A line that has lost text must not come back as if it were whole.
+        let Some(index) = found.filter(|_| !self.is_too_long) else { return };
+        let shown = self.replace_line(self.history[index].clone());
+        self.recalled = Some((index, self.recalled.take().map_or(shown, |(_, typed)| typed)));
+    }
+
+    fn recall_newer(&mut self) {
+        let Some((index, typed)) = self.recalled.take() else { return };
+        if index == 0 {
+            self.replace_line(typed);
+        } else {
+            self.replace_line(self.history[index - 1].clone());
+            self.recalled = Some((index - 1, typed));
+        }
+    }
+
+    fn replace_line(&mut self, line: Vec<u8>) -> Vec<u8> {
+        (self.cursor, self.is_too_long) = (line.len(), false);
+        replace(&mut self.line, line)
+    }
+
+    /// Returns the text before and after the cursor, cut to `columns` in all. The cost does not
+    /// depend on the length of the line.
+    pub(super) fn visible(&self, columns: usize) -> (String, String) {
+        let (before, after) = self.line.split_at(self.cursor);
+        // A character has at most four bytes, so this fills the row.
+        let bytes = 4 * (columns + 2);
+        let before = displayed(&before[before.len().saturating_sub(bytes)..]);
+        let after = displayed(&after[..after.len().min(bytes)]);
+        let before = cut(&before, columns - after.width().min(columns / 3), Cut::Front);
+        let after = cut(&after, columns.saturating_sub(before.width()), Cut::End);
+        (before, after)
+    }
+}
+
+/// Returns text that a terminal shows as it is.
+pub(super) fn displayed(text: &[u8]) -> String {
+    printable(&String::from_utf8_lossy(text).replace('\t', "    "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the lines that these keys send, which must not depend on how the bytes arrive.
+    fn lines(keys: &str) -> Vec<String> {
+        let in_chunks_of = |size: usize| {
+            let (mut editor, mut lines) = (Editor::new(20), Vec::new());
+            for chunk in keys.as_bytes().chunks(size) {
+                editor.feed(chunk);
+                while let Some(event) = editor.next() {
+                    lines.push(match event {
+                        Event::Typed(Typed::Line(line)) => String::from_utf8(line).unwrap(),
+                        Event::Typed(other) => format!("<{other:?}>"),
+                        other => format!("<{other:?}>"),
+                    });
+                }
+            }
+            lines
+        };
+        let whole = in_chunks_of(keys.len());
+        (1..keys.len()).for_each(|size| assert_eq!(in_chunks_of(size), whole, "in chunks of {size}"));
+        whole
+    }
+
+    #[test]
+    fn each_kind_of_line_end_sends_one_line() {
+        assert_eq!(lines("a\rk\tv\nOlá 😀\r\n\r\n\rrest"), ["a", "k\tv", "Olá 😀", "", ""]);
+        assert_eq!(lines("\x1b[200~a\rb\x1b[201~c\r"), ["a", "bc"]);
+    }
+
+    #[test]
+    fn ctrl_d_ends_the_input_or_deletes() {
+        assert_eq!(lines("a\r\x04"), ["a", "<End>"]);
+        assert_eq!(lines("a\x04b\x04\r"), ["ab"]);
+        assert_eq!(lines("a\rb\x04\x04"), ["a", "b", "<End>"]);
+        assert_eq!(lines("abc\x02\x04\x04\x04\x04\r"), ["ab"]);
+    }
+
+    #[test]
+    fn keys_edit_the_line() {
+        for (keys, line) in [
+            ("a😀é\x7f\x1b[D\x1b[Db\x1b[C\x1bOCc\r", "ba😀c"),
+            ("é😀b\x1b[H\x1b[3~\x06\x08\x1b[Fc\r", "bc"),
+            ("one two-2 \x17\x01\x19\r", "two-2 one "),
+            ("one two six\x1bb\x1b[1;5D\x1bd\x1bf!\r", "one  six!"),
+            ("a.b\x1b\x7fcd\x02\x0b\r", "a.c"),
+            ("ab\x02\x15\x05\x16\x03\r", "b\x03"),
+            ("a\x1b[15~\x1bx\x1b[\r", "ax"),
+        ] {
+            assert_eq!(lines(keys), [line], "{keys:?}");
+        }
+    }
+
+    #[test]
+    fn earlier_lines_can_be_recalled() {
+        assert_eq!(lines("a\rb\r\x1b[A\x1b[A\x1b[A!\r")[2], "a!");
+        assert_eq!(lines("a\rb\rnew\x10\x10\x0e\x0e\x0e\r")[2], "new");
+        assert_eq!(lines("ax\rb\rxc\rd\rx\x12\x12\r")[4], "ax");
+    }
+
+    #[test]
+    fn no_part_of_a_line_that_is_too_long_is_sent() {
+        let long = "x".repeat(21);
+        assert_eq!(lines(&format!("a\r{long}\x10\x0e\r{long}\x15b\r")), ["a", "<TooLong>", "b"]);
+    }
+
+    #[test]
+    fn a_long_line_scrolls_with_the_cursor() {
+        let mut editor = Editor::new(100);
+        let mut after = |keys: &str| {
+            editor.feed(keys.as_bytes());
+            assert_eq!(editor.next(), None);
+            editor.visible(9)
+        };
+        assert_eq!(after("0123456789日本"), ("…6789日本".to_owned(), String::new()));
+        assert_eq!(after("\x01\x06"), ("0".to_owned(), "1234567…".to_owned()));
+    }
+}

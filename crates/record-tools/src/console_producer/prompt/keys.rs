@@ -1,0 +1,108 @@
+//! Decodes the bytes from a terminal into text and keys. The keys are those of readline.
+
+const ESCAPE: u8 = 0x1b;
+const DELETE: u8 = 0x7f;
+pub(super) const CTRL_D: u8 = 0x04;
+
+/// The most bytes between `ESC [` and the last byte of a key's sequence.
+const MAX_PARAMETERS: usize = 16;
+
+/// Where the cursor moves, or up to where text is deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Motion {
+    Left,
+    Right,
+    WordLeft,
+    WordRight,
+    /// To the start of the word, where only whitespace separates words.
+    FieldLeft,
+    Start,
+    End,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Key<'a> {
+    /// It may begin or end inside a character, and need not be UTF-8.
+    Text(&'a [u8]),
+    Enter,
+    Move(Motion),
+    Delete(Motion),
+    /// Inserts the words that were deleted last.
+    Yank,
+    Older,
+    Newer,
+    /// Recalls an older line that contains the typed text.
+    Search,
+    ClearScreen,
+    EndOfInput,
+    Interrupt,
+    Suspend,
+    Unknown,
+}
+
+/// Returns the first key and its length, or `None` if more bytes are needed.
+pub(super) fn decode(input: &[u8]) -> Option<(Key<'_>, usize)> {
+    // A tab is text, because it often separates a record's key from its value.
+    let text = input.iter().take_while(|byte| **byte == b'\t' || !byte.is_ascii_control()).count();
+    if text > 0 {
+        return Some((Key::Text(&input[..text]), text));
+    }
+    let key = match *input.first()? {
+        ESCAPE => return escape_sequence(input),
+        DELETE => Key::Delete(Motion::Left),
+        control => match control | 0x40 {
+            b'A' => Key::Move(Motion::Start),
+            b'B' => Key::Move(Motion::Left),
+            b'C' | b'\\' => Key::Interrupt,
+            b'D' => Key::EndOfInput,
+            b'E' => Key::Move(Motion::End),
+            b'F' => Key::Move(Motion::Right),
+            b'H' => Key::Delete(Motion::Left),
+            b'J' | b'M' => Key::Enter,
+            b'K' => Key::Delete(Motion::End),
+            b'L' => Key::ClearScreen,
+            b'N' => Key::Newer,
+            b'P' => Key::Older,
+            b'R' => Key::Search,
+            b'U' => Key::Delete(Motion::Start),
+            b'V' => return Some((Key::Text(input.get(1..2)?), 2)),
+            b'W' => Key::Delete(Motion::FieldLeft),
+            b'Y' => Key::Yank,
+            b'Z' => Key::Suspend,
+            _ => Key::Unknown,
+        },
+    };
+    Some((key, 1))
+}
+
+fn escape_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
+    let key = match *input.get(1)? {
+        b'[' | b'O' => return control_sequence(input),
+        b'b' => Key::Move(Motion::WordLeft),
+        b'f' => Key::Move(Motion::WordRight),
+        b'd' => Key::Delete(Motion::WordRight),
+        DELETE => Key::Delete(Motion::WordLeft),
+        // The Escape key alone does nothing, and the next key keeps its meaning.
+        _ => return Some((Key::Unknown, 1)),
+    };
+    Some((key, 2))
+}
+
+fn control_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
+    let end = 2 + input[2..].iter().take(MAX_PARAMETERS).take_while(|byte| (b' '..=b'?').contains(*byte)).count();
+    let key = match (&input[2..end], *input.get(end)?) {
+        (_, b'A') => Key::Older,
+        (_, b'B') => Key::Newer,
+        (b"", b'C') => Key::Move(Motion::Right),
+        (b"", b'D') => Key::Move(Motion::Left),
+        (_, b'C') => Key::Move(Motion::WordRight),
+        (_, b'D') => Key::Move(Motion::WordLeft),
+        (_, b'H') | (b"1" | b"7", b'~') => Key::Move(Motion::Start),
+        (_, b'F') | (b"4" | b"8", b'~') => Key::Move(Motion::End),
+        (b"3", b'~') => Key::Delete(Motion::Right),
+        // This includes the markers of a bracketed paste, whose lines are sent like typed ones.
+        (_, b'@'..=b'~') => Key::Unknown,
+        _ => return Some((Key::Unknown, end)),
+    };
+    Some((key, end + 1))
+}

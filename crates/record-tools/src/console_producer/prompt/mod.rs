@@ -1,0 +1,202 @@
+//! Reads the lines that a user types or pastes, with line editing and a history.
+//!
+//! The shells use rustyline, which does not suit pasted records: it stalls on buffered input if it
+//! can print messages, redraws a long line for each row, and returns the terminal to canonical mode
+//! between lines, where the kernel cuts long lines and loses Ctrl-D.
+//!
+//! Invariant: the terminal stays in raw mode while the prompt is open, and all input that has been
+//! read is handled before the prompt draws or waits. The unfinished line takes one row, so a message
+//! can replace it.
+
+mod editor;
+mod keys;
+
+use std::io::{self, Write};
+use std::sync::mpsc as std_mpsc;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{Signal, kill_current_process_group};
+use rustix::termios::{InputModes, LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use tokio::sync::mpsc;
+
+use editor::{Editor, Event, displayed};
+
+const CLEAR_ROW: &str = "\r\x1b[K";
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
+
+/// The size of a terminal's input queue on Linux.
+const READ_SIZE: usize = 4096;
+
+/// The result of waiting for a line.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Typed {
+    Line(Vec<u8>),
+    /// The line was longer than the limit, and was dropped.
+    TooLong,
+    /// The user pressed Ctrl-D.
+    End,
+    /// The user pressed Ctrl-C.
+    Interrupted,
+}
+
+pub(super) struct Prompt {
+    editor: Editor,
+    /// The terminal's own settings. `None` for a terminal that cannot move its cursor, which stays in
+    /// canonical mode and echoes the input itself.
+    original: Option<Termios>,
+    /// Whether Ctrl-C and Ctrl-Z send signals, as they must while nobody reads the keys.
+    sends_signals: bool,
+    /// Whether the cursor is in the row of the prompt.
+    is_shown: bool,
+    /// A thread reads on request only, so that it takes no input that is meant for the shell.
+    read_requests: std_mpsc::Sender<()>,
+    input: mpsc::Receiver<io::Result<Vec<u8>>>,
+    is_reading: bool,
+}
+
+impl Prompt {
+    /// Takes control of the terminal. `term` is the value of `TERM`.
+    pub(super) fn open(term: Option<&str>, max_length: usize) -> io::Result<Prompt> {
+        let (sender, input) = mpsc::channel(1);
+        let (read_requests, requested) = std_mpsc::channel();
+        let reader = move || while requested.recv().is_ok() && sender.blocking_send(read()).is_ok() {};
+        std::thread::Builder::new().name("prompt".to_owned()).spawn(reader)?;
+        let original = if matches!(term, Some("dumb" | "emacs" | "cons25")) { None } else { Some(tcgetattr(io::stdin())?) };
+        let editor = Editor::new(max_length);
+        let mut prompt = Prompt { editor, original, sends_signals: true, is_shown: false, read_requests, input, is_reading: false };
+        if prompt.original.as_ref().is_some_and(|settings| settings.local_modes.contains(LocalModes::ICANON)) {
+            prompt.read_type_ahead()?;
+        }
+        prompt.set_raw_mode(true)?;
+        Ok(prompt)
+    }
+
+    /// Reads the lines that were entered before the prompt opened, because the switch to raw mode
+    /// would lose a Ctrl-D among them.
+    fn read_type_ahead(&mut self) -> io::Result<()> {
+        let (stdin, mut total) = (io::stdin(), 0);
+        while total < READ_SIZE && poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&Timespec::default())) == Ok(1) {
+            let bytes = read()?;
+            total += bytes.len() + 1;
+            self.feed_canonical(&bytes);
+        }
+        Ok(())
+    }
+
+    /// In canonical mode, a read ends at a line end or at Ctrl-D, which the kernel removes.
+    fn feed_canonical(&mut self, bytes: &[u8]) {
+        self.editor.feed(bytes);
+        if !bytes.ends_with(b"\n") {
+            self.editor.feed(&[keys::CTRL_D]);
+        }
+    }
+
+    /// Returns the next line. The future can be dropped without losing input.
+    pub(super) async fn next(&mut self) -> io::Result<Typed> {
+        loop {
+            match self.editor.next() {
+                Some(Event::Typed(typed)) => return self.finish(typed),
+                Some(Event::ClearScreen) => self.draw(CLEAR_SCREEN)?,
+                Some(Event::Suspend) => {
+                    self.restore();
+                    kill_current_process_group(Signal::TSTP)?;
+                }
+                None => {
+                    self.set_raw_mode(false)?;
+                    self.show()?;
+                    if !std::mem::replace(&mut self.is_reading, true) {
+                        // If the thread has ended, the channel below reports it.
+                        let _ = self.read_requests.send(());
+                    }
+                    let bytes = self.input.recv().await.unwrap_or(Ok(Vec::new()))?;
+                    self.is_reading = false;
+                    if bytes.is_empty() && self.original.is_some() {
+                        // The terminal was closed.
+                        return Ok(Typed::End);
+                    }
+                    if self.original.is_some() { self.editor.feed(&bytes) } else { self.feed_canonical(&bytes) }
+                }
+            }
+        }
+    }
+
+    /// Leaves a finished line on the screen in full.
+    fn finish(&mut self, typed: Typed) -> io::Result<Typed> {
+        if !self.sends_signals {
+            self.set_raw_mode(true)?;
+        }
+        match &typed {
+            Typed::Line(line) => self.draw(&format!("{CLEAR_ROW}>{}\n", displayed(line)))?,
+            Typed::TooLong => self.draw(&format!("{CLEAR_ROW}>…\n"))?,
+            Typed::End | Typed::Interrupted => return Ok(typed),
+        }
+        self.is_shown = false;
+        Ok(typed)
+    }
+
+    /// Draws the prompt and the unfinished line.
+    fn show(&mut self) -> io::Result<()> {
+        let was_shown = std::mem::replace(&mut self.is_shown, true);
+        if self.original.is_none() {
+            return if was_shown { Ok(()) } else { print(">") };
+        }
+        let columns = tcgetwinsize(io::stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|columns| *columns > 0);
+        // The prompt and the cursor take one column each.
+        let (before, after) = self.editor.visible(columns.unwrap_or(80).saturating_sub(2));
+        // Writing the first part again puts the cursor behind it.
+        let back = if after.is_empty() { String::new() } else { format!("\r>{before}") };
+        print(&format!("{CLEAR_ROW}>{before}{after}{back}"))
+    }
+
+    /// Removes the prompt, so that a message can take its row. [`Prompt::next`] draws it again.
+    pub(super) fn hide(&mut self) -> io::Result<()> {
+        match (std::mem::take(&mut self.is_shown), &self.original) {
+            (true, Some(_)) => print(CLEAR_ROW),
+            (true, None) => print("\n"),
+            (false, _) => Ok(()),
+        }
+    }
+
+    fn draw(&self, text: &str) -> io::Result<()> {
+        if self.original.is_some() { print(text) } else { Ok(()) }
+    }
+
+    fn set_raw_mode(&mut self, sends_signals: bool) -> io::Result<()> {
+        self.sends_signals = sends_signals;
+        let Some(mut raw) = self.original.clone() else { return Ok(()) };
+        raw.input_modes.remove(InputModes::ICRNL | InputModes::ISTRIP | InputModes::IXON);
+        raw.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
+        raw.local_modes.set(LocalModes::ISIG, sends_signals);
+        raw.special_codes[SpecialCodeIndex::VMIN] = 1;
+        raw.special_codes[SpecialCodeIndex::VTIME] = 0;
+        Ok(tcsetattr(io::stdin(), OptionalActions::Now, &raw)?)
+    }
+
+    /// Gives the shell a new row and the original settings. Errors mean that the terminal is gone.
+    fn restore(&mut self) {
+        if std::mem::take(&mut self.is_shown) {
+            let _ = print("\n");
+        }
+        if let Some(original) = &self.original {
+            let _ = tcsetattr(io::stdin(), OptionalActions::Now, original);
+        }
+    }
+}
+
+impl Drop for Prompt {
+    fn drop(&mut self) {
+        self.restore();
+    }
+}
+
+/// Reads without the buffer of `Stdin`, which `poll` cannot see.
+fn read() -> io::Result<Vec<u8>> {
+    let mut buffer = [0; READ_SIZE];
+    let length = rustix::io::retry_on_intr(|| rustix::io::read(io::stdin(), &mut buffer[..]))?;
+    Ok(buffer[..length].to_vec())
+}
+
+fn print(text: &str) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush())
+}
