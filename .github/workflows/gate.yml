@@ -1,4 +1,4 @@
-# Runs the gate on every push to main and on every pull request, and each night with optimized programs.
+# Runs the gate on every push to main and on every pull request.
 name: gate
 on:
   push:
@@ -6,8 +6,6 @@ on:
   pull_request:
   # The release calls it too.
   workflow_call:
-  schedule:
-    - cron: '0 2 * * *'
 permissions:
   contents: read
 jobs:
@@ -20,5 +18,5 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       # The gate installs these itself only as root.
-      - run: sudo apt-get update -q && sudo apt-get install -y -q faketime kcat valgrind
-      - run: .ci/run ${{ github.event_name == 'schedule' && '--release' || '' }}
+      - run: sudo apt-get update -q && sudo apt-get install -y -q kcat
+      - run: .ci/run

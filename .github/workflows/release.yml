@@ -30,21 +30,15 @@ jobs:
     needs: manifest
     uses: ./.github/workflows/gate.yml
 
+  # The release check only reports a database that it cannot reach. Nothing is published without one.
   source:
     needs: manifest
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      - run: packaging/release licences advisories fuzz
-      - if: failure()
-        uses: actions/upload-artifact@v4
-        with:
-          name: fuzz-failures
-          include-hidden-files: true
-          path: |
-            .ci/fuzz/artifacts
-            target/fuzz/logs
+      - run: .ci/advisories --strict
+      - run: packaging/release licences
 
   # A program needs the glibc that it was linked with, and these images have 2.28.
   build-linux:
@@ -78,18 +72,15 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { machine: x86_64, runner: ubuntu-24.04, more: simulator }
+          - { machine: x86_64, runner: ubuntu-24.04, more: simulator instructions macos }
           - { machine: aarch64, runner: ubuntu-24.04-arm, more: '' }
     runs-on: ${{ matrix.runner }}
     container:
       image: rust:1-bookworm
-      options: --privileged --init --volume /tmp
-    timeout-minutes: 360
+      options: --privileged --init --volume /tmp --shm-size 2g
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
-        with:
-          # The upgrade tests take earlier releases from the history.
-          fetch-depth: 0
       - run: |
           git config --global --add safe.directory "$PWD"
           apt-get update -q
@@ -109,10 +100,24 @@ jobs:
           name: built-${{ matrix.machine }}
           path: target
       - run: tar -xf target/built.tar
-      # A container has no PowerShell, and not every kernel can make a file system fail.
+      - name: Download the latest release, for the rolling upgrade
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          apt-get install -y -q gh
+          latest=$(gh release list --exclude-drafts --limit 1 | cut -f3)
+          if [ -z "$latest" ]; then echo 'EARLIER_SKIP=|roll-from-earlier-release' >> "$GITHUB_ENV"; exit; fi
+          mkdir target/earlier
+          gh release download "$latest" --pattern 'ottla-*-${{ matrix.machine }}-linux.tar.gz' --dir target/earlier
+          tar -C target/earlier --strip-components=1 -xzf target/earlier/*.tar.gz
+          echo 'EARLIER=target/earlier/bin/ottla' >> "$GITHUB_ENV"
+      # A container has no PowerShell, not every kernel can make a file system fail, and counts of
+      # instructions are compared only under the compiler that recorded them.
       - run: >-
-          packaging/release --allow-skip 'pwsh is not installed|no trigger_fs_error'
-          install released browser containers interop-clients interop-security interop-services interop-rest ${{ matrix.more }}
+          packaging/release ${EARLIER:+--earlier "$EARLIER"}
+          --allow-skip "pwsh is not installed|no trigger_fs_error|the comparison: counted with${EARLIER_SKIP-}"
+          downloads install released monitoring browser containers
+          interop-clients interop-security interop-services interop-rest ${{ matrix.more }}
       - name: Check that the packages run with glibc 2.28
         run: grep -E 'manylinux_2_(1[0-9]|2[0-8])_' target/dist/packages/SHA256SUMS
       - uses: actions/upload-artifact@v4
@@ -120,14 +125,14 @@ jobs:
           name: packages-${{ matrix.machine }}-linux
           path: target/dist/packages
 
-  # A job of its own, so that its hour does not count against the limit of the one above.
+  # A job of its own, because it needs a checkout of Apache Kafka.
   system:
     needs: build-linux
     runs-on: ubuntu-24.04
     container:
       image: rust:1-bookworm
       options: --privileged --init
-    timeout-minutes: 240
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
       - uses: actions/checkout@v4

@@ -93,7 +93,7 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
         }
     }
     let [ours, apache] = &places[..] else { return Err("two of PORT=DIRECTORY are wanted: ours, Apache's".into()) };
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/differential");
+    let folder = message::in_checkout("tests/interop/differential");
     let is_secured = !users.is_empty();
     let messages = Messages::read()?;
     let apache = Side::new(&messages, apache, is_secured)?;

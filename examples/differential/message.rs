@@ -6,7 +6,7 @@
 //! records are decoded down to keys and values, and bytes that are text are shown as text.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use ottla::common::uuid::Uuid;
@@ -19,12 +19,19 @@ use crate::special;
 
 type Result<T> = std::result::Result<T, String>;
 
+/// Returns a path below the root of the checkout. `.ci/examples` compiles this program too, so the
+/// package is not always that root.
+pub(crate) fn in_checkout(path: &str) -> PathBuf {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    package.ancestors().find(|folder| folder.join("Cargo.lock").exists()).unwrap_or(package).join(path)
+}
+
 /// All messages of the protocol by name.
 pub(crate) struct Messages(BTreeMap<String, Message>);
 
 impl Messages {
     pub(crate) fn read() -> Result<Messages> {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/wire/src/protocol/definitions");
+        let folder = in_checkout("crates/wire/src/protocol/definitions");
         Ok(Messages(definition::read(&folder)?.into_iter().map(|message| (message.name.clone(), message)).collect()))
     }
 

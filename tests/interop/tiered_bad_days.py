@@ -537,7 +537,10 @@ def tiered_bad_days(suite: Suite) -> None:
             day = Day(cluster)
             (trouble(day) or day).judge()
 
-    for third, ending, days in (("ottla", "", DAYS), ("apache", "-with-apache", MIXED_DAYS)):
-        for trouble in days:
-            name = f"tiered-day-{trouble.__name__.replace('_', '-')}{ending}"
-            suite.test(name, partial(run, name, trouble, third))
+    def case(day: tuple[Callable[[Day], Ledger | None], str, str]) -> None:
+        trouble, third, ending = day
+        name = f"tiered-day-{trouble.__name__.replace('_', '-')}{ending}"
+        suite.test(name, partial(run, name, trouble, third))
+
+    days = [(it, "ottla", "") for it in DAYS] + [(it, "apache", "-with-apache") for it in MIXED_DAYS]
+    suite.side_by_side(case, days)

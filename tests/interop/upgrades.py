@@ -1,6 +1,7 @@
 """Upgrades of three nodes under load: from an earlier ottla, and of kraft.version beside Apache Kafka.
 
-OTTLA_B98E06E names the program `ottla` of that release; docs/internals/testing/interop.md says how to build it.
+OTTLA_EARLIER names the program `ottla` of any earlier release, and OTTLA_B98E06E that of the last
+one without a dynamic quorum. docs/internals/testing/interop.md says how to build it.
 """
 
 import contextlib
@@ -12,12 +13,13 @@ from pathlib import Path
 
 from harness import HERE, KAFKA, Broker, Skip, free_port, sh, wait_for
 
-RELEASED = "OTTLA_B98E06E"
+#: The variable that names the program of each kind of released node.
+RELEASED = {"earlier": "OTTLA_EARLIER", "b98e06e": "OTTLA_B98E06E"}
 PARTITIONS = 3
 
 
 class Node(Broker):
-    """A broker and controller of a static quorum. Its kind is `released`, `today` or `apache`."""
+    """A broker and controller of a static quorum. Its kind is `today`, `apache` or one in RELEASED."""
 
     def __init__(self, suite, name, node_id, ports):
         super().__init__(suite, suite.folder(f"{name}-{node_id}"), ports[node_id - 1])
@@ -33,7 +35,7 @@ class Node(Broker):
 
     def start(self, kind):
         self.kind = kind
-        ottla = os.environ[RELEASED] if kind == "released" else self.suite.tool("ottla")
+        ottla = os.environ[RELEASED[kind]] if kind in RELEASED else self.suite.tool("ottla")
         if not os.path.exists(self.dir):
             sh(ottla, "storage", "format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", self.properties)
         serve = [KAFKA, "serve"] if kind == "apache" else [ottla, "serve", "--config"]
@@ -116,16 +118,16 @@ class Cluster:
             process.wait()
 
 
-def roll(suite, name, upgrades_quorum):
-    if not os.environ.get(RELEASED):
-        raise Skip(f"{RELEASED} does not name the program of that release (docs/internals/testing/interop.md)")
-    with contextlib.closing(Cluster(suite, name, ["released"] * 3)) as cluster:
+def roll(suite, name, release, upgrades_quorum):
+    if not os.environ.get(RELEASED[release]):
+        raise Skip(f"{RELEASED[release]} does not name the program of that release (docs/internals/testing/interop.md)")
+    with contextlib.closing(Cluster(suite, name, [release] * 3)) as cluster:
         last = cluster.leader()
         first, second = (node for node in cluster.nodes if node is not last)
         cluster.restart(first, "today")
         cluster.restart(second, "today", signal.SIGKILL)
         # So far the earlier release has led today's. Now it follows.
-        cluster.restart(last, "released")
+        cluster.restart(last, release)
         assert cluster.leader() is not last
         if upgrades_quorum:
             refusal = cluster.tool("kafka-features", "upgrade", "--feature", "kraft.version=1")
@@ -151,10 +153,11 @@ def beside_apache(suite, name, leading):
 
 
 def upgrades(suite):
-    for name, body, choice in [
-        ("roll-from-b98e06e", roll, False),
-        ("roll-from-b98e06e-to-a-dynamic-quorum", roll, True),
+    for name, body, *choices in [
+        ("roll-from-earlier-release", roll, "earlier", False),
+        ("roll-from-b98e06e", roll, "b98e06e", False),
+        ("roll-from-b98e06e-to-a-dynamic-quorum", roll, "b98e06e", True),
         ("kraft-upgrade-led-by-ottla", beside_apache, "today"),
         ("kraft-upgrade-led-by-apache", beside_apache, "apache"),
     ]:
-        suite.test(name, lambda name=name, body=body, choice=choice: body(suite, name, choice))
+        suite.test(name, lambda name=name, body=body, choices=choices: body(suite, name, *choices))

@@ -53,12 +53,3 @@ fn no_bytes_make_a_batch_panic() {
         }
     }
 }
-
-#[test]
-fn each_served_api_has_its_fuzz_target() {
-    let manifest = include_str!("../../.ci/fuzz/Cargo.toml");
-    for api in SERVED {
-        let target = format!("[[bin]]\nname = \"{0}\"\npath = \"fuzz_targets/request.rs\"\n", api.api.name());
-        assert!(manifest.contains(&target), ".ci/fuzz/Cargo.toml has no target {}", api.api.name());
-    }
-}

@@ -27,6 +27,11 @@ class System(unittest.TestCase):
         self.assertEqual([it.name for it in plan.one_of_each(variants)], ["a x=2 y=1", "c x=1"])
         self.assertEqual(plan.left_out(variants), {"Java": ["b", "c x=2"], "the suite itself ignores them": ["d"]})
 
+    def test_a_short_run_has_the_preferred_variant_of_the_listed_tests(self):
+        plan = Plan("preferred = ['x=2']\nshort = ['a']\nleft_out = []")
+        variants = [*map(variant, ["a x=1", "a x=2", "ab x=2"])]
+        self.assertEqual([it.name for it in plan.one_of_each_area(variants)], ["a x=2"])
+
     def test_a_test_that_is_new_to_the_plan_runs(self):
         new = [variant("core.new_test.NewTest.test_it")]
         self.assertEqual(Plan((ROOT / "tests/system/plan.toml").read_text()).one_of_each(new), new)

@@ -51,6 +51,7 @@ class Plan:
     def __init__(self, text: str) -> None:
         rules = tomllib.loads(text)
         self.preferred: list[str] = rules["preferred"]
+        self.short: list[str] = rules.get("short", [])
         self.reasons: dict[str, str] = {name: rule["because"] for rule in rules["left_out"] for name in rule["names"]}
 
     def reason(self, variant: Variant) -> str | None:
@@ -77,6 +78,10 @@ class Plan:
         for variant in self.runnable(variants):
             by_test[variant.test].append(variant)
         return [max(found, key=self.preference) for found in by_test.values()]
+
+    def one_of_each_area(self, variants: list[Variant]) -> list[Variant]:
+        """Returns the most preferred variant of each test in the list `short`."""
+        return [variant for variant in self.one_of_each(variants) if variant.test in self.short]
 
     def preference(self, variant: Variant) -> list[bool]:
         """Returns which of the preferred patterns a variant matches, the weightiest first."""

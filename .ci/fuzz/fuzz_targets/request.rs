@@ -1,4 +1,4 @@
-//! One binary an API, all from this file: the target's name says which request is decoded. The first two bytes choose the version.
+//! The body of a request. The first byte chooses among the served APIs, and the second among its versions.
 #![no_main]
 
 use bytes::Bytes;
@@ -6,8 +6,8 @@ use libfuzzer_sys::fuzz_target;
 use ottla::broker::dispatch::SERVED;
 
 fuzz_target!(|data: &[u8]| {
-    let Some((&choice, body)) = data.split_first() else { return };
-    let api = SERVED.iter().find(|line| line.api.name() == env!("CARGO_BIN_NAME")).expect("the target is named after a served API");
-    let version = api.min + i16::from(choice) % (api.max - api.min + 1);
+    let [api, version, body @ ..] = data else { return };
+    let api = &SERVED[usize::from(*api) % SERVED.len()];
+    let version = api.min + i16::from(*version) % (api.max - api.min + 1);
     let _ = (api.check)(Bytes::copy_from_slice(body), version);
 });

@@ -12,7 +12,7 @@ use crate::faults::{FAULTS, Fault, TIER_FAULTS};
 use crate::history::{ROUNDS, histories_for_all_pairs};
 use crate::kernel::tracee::become_program;
 use crate::load::Task;
-use crate::runs::{self, Options, Tiered};
+use crate::runs::{self, Options, Seeds, Tiered};
 use crate::world::Programs;
 
 fn command() -> Command {
@@ -25,6 +25,9 @@ fn command() -> Command {
         path("ottla", "The program to test [default: the ottla beside this one]"),
         number("seed", "The first seed [default: 0]".to_owned()),
         number("histories", format!("The number of histories [default: {}, for every pair of faults]", histories_for_all_pairs())),
+        number("seeds", "Plays these seeds, which commas separate".to_owned())
+            .value_delimiter(',')
+            .conflicts_with_all(["seed", "histories"]),
         number("rounds", format!("The number of rounds in a history [default: {ROUNDS}]")),
         number("seconds", "Begins histories for this long".to_owned()),
         number("jobs", "The number of processors to use [default: all]".to_owned()),
@@ -78,10 +81,16 @@ pub fn run() -> Result<bool> {
         writeln!(std::io::stderr(), "{} has no tiered storage, so no history has tiered topics", ottla.display())?;
         tiered = Tiered::Never;
     }
+    let seeds = match matches.get_many("seeds") {
+        Some(seeds) => Seeds::Listed(seeds.copied().collect()),
+        None => Seeds::Consecutive {
+            first: number("seed").unwrap_or(0),
+            count: number("histories").or(number("seconds").map(|_| u64::from(u32::MAX))).unwrap_or_else(histories_for_all_pairs),
+        },
+    };
     runs::run(&Options {
         programs: Programs { ottla, simulator, tells: matches.get_one::<String>("tell").cloned() },
-        first_seed: number("seed").unwrap_or(0),
-        histories: number("histories").or(number("seconds").map(|_| u64::from(u32::MAX))).unwrap_or_else(histories_for_all_pairs),
+        seeds,
         rounds: number("rounds").unwrap_or(ROUNDS),
         focus,
         tiered,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -26,10 +26,25 @@ pub(crate) enum Tiered {
     Always,
 }
 
+/// The seeds of a run.
+pub(crate) enum Seeds {
+    Consecutive { first: u64, count: u64 },
+    Listed(Vec<u64>),
+}
+
+impl Seeds {
+    /// Returns the seed of the history with this index, if the run has that many.
+    fn get(&self, index: u64) -> Option<u64> {
+        match self {
+            Seeds::Consecutive { first, count } => first.checked_add(index).filter(|_| index < *count),
+            Seeds::Listed(seeds) => seeds.get(index as usize).copied(),
+        }
+    }
+}
+
 pub(crate) struct Options {
     pub(crate) programs: Programs,
-    pub(crate) first_seed: u64,
-    pub(crate) histories: u64,
+    pub(crate) seeds: Seeds,
     pub(crate) rounds: u64,
     /// Every round has this fault too.
     pub(crate) focus: Option<Fault>,
@@ -85,17 +100,17 @@ fn play(seed: u64, options: &Options) -> Result<Outcome> {
 pub(crate) fn run(options: &Options) -> Result<bool> {
     let allowed = sched_getaffinity(Pid::from_raw(0))?;
     let processors: Vec<usize> = (0..CpuSet::count()).filter(|&cpu| allowed.is_set(cpu).unwrap_or(false)).take(options.jobs).collect();
-    let (started, next) = (Instant::now(), AtomicU64::new(0));
+    let (started, next, is_stopped) = (Instant::now(), AtomicU64::new(0), AtomicBool::new(false));
     let outcomes = Mutex::new(BTreeMap::new());
     let work = |processor: usize| -> Result<()> {
         // The simulator and its programs take turns, which is fastest on one processor.
         let mut only = CpuSet::new();
         only.set(processor)?;
         sched_setaffinity(Pid::from_raw(0), &only)?;
-        while let Some(number) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|&it| it < options.histories)
+        while let Some(seed) = options.seeds.get(next.fetch_add(1, Ordering::Relaxed))
+            && !is_stopped.load(Ordering::Relaxed)
             && started.elapsed() < options.time_limit
         {
-            let seed = options.first_seed + number;
             let mut outcome = play(seed, options)?;
             if options.repeats && outcome.failure.is_none() {
                 let again = play(seed, options)?;
@@ -104,7 +119,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
             if let Some((invariant, detail)) = &outcome.failure {
                 writeln!(std::io::stdout(), "seed {seed}, at {} s: {invariant}: {detail}", outcome.simulated_ns / SECOND)?;
                 if options.stops_at_failure {
-                    next.store(options.histories, Ordering::Relaxed);
+                    is_stopped.store(true, Ordering::Relaxed);
                 }
             }
             outcomes.lock().unwrap_or_else(PoisonError::into_inner).insert(seed, outcome);

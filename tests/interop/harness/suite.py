@@ -51,8 +51,9 @@ class Options:
     bin: str = os.path.join(ROOT, "target/release")
     work: str | None = None
     only: str = ""
-    #: If given, only the tests with these names run.
-    names: frozenset[str] | None = None
+    #: Only the tests whose names it accepts run.
+    selects: Callable[[str], bool] = lambda name: True
+    rows: int = ROWS
     rounds: int = 2
     first: str = "apache"
     kills: int = 3
@@ -83,9 +84,9 @@ class Suite:
 
     def __init__(self, options: Options) -> None:
         self.bin = os.path.abspath(options.bin)
-        self.only, self.names = re.compile(options.only), options.names
+        self.only, self.selects = re.compile(options.only), options.selects
         self.rounds, self.first, self.kills = options.rounds, options.first, options.kills
-        self.seeds = options.seeds
+        self.rows, self.seeds = options.rows, options.seeds
         self.tables_minutes, self.tables_seed = options.tables_minutes, options.tables_seed
         self.limit_seconds = LIMIT_SECONDS + 60 * options.tables_minutes
         self.cache = os.path.expanduser(os.environ.get("INTEROP_CACHE", "~/.cache/ottla-interop"))
@@ -236,9 +237,9 @@ class Suite:
 
     @made_once
     def example(self, name: str) -> str:
-        """Returns one of the project's examples, up to date if `bin` belongs to this checkout."""
+        """Returns one of the project's examples, up to date if cargo builds into `bin`."""
         folder = Path(self.bin).resolve()
-        if folder.is_relative_to(Path(ROOT, "target").resolve()):
+        if folder in (Path(ROOT, "target", profile).resolve() for profile in ("debug", "release")):
             profile = ["--release"] if folder.name == "release" else []
             sh("cargo", "build", "-q", *profile, "--example", name, cwd=ROOT, timeout=1500)
         return self.tool(f"examples/{name}")
@@ -297,8 +298,7 @@ class Suite:
     def test(self, name: str, body: Callable[[], object]) -> None:
         """Runs a test if it is selected, and prints its result."""
         self.known.add(name)
-        is_selected = self.only.search(name) and (self.names is None or name in self.names)
-        if not is_selected or self.is_over:
+        if not (self.only.search(name) and self.selects(name)) or self.is_over:
             return
         start, self.running.test = time.time(), name
         watchdog = threading.Timer(self.limit_seconds, self.give_up, [name])

@@ -1,0 +1,71 @@
+# Searches for new bugs each night. docs/internals/soak.md says what runs, and what to do with a failure.
+name: soak
+on:
+  schedule:
+    - cron: '0 2 * * *'
+  workflow_dispatch:
+permissions:
+  contents: read
+concurrency: soak
+defaults:
+  run:
+    shell: bash
+jobs:
+  # The suites are made for Debian 12. They need root, to install their servers and to make mounts and networks.
+  soak:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1-bookworm
+      options: --privileged --init --shm-size 2g
+    timeout-minutes: 350
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade tests build an earlier release from the history.
+          fetch-depth: 0
+      - uses: actions/checkout@v4
+        with:
+          repository: apache/kafka
+          ref: 4.3.0
+          sparse-checkout: tests
+          path: target/kafka
+      - run: |
+          git config --global --add safe.directory "$PWD"
+          apt-get update -q
+          apt-get install -y -q default-jdk-headless maven python3-venv iproute2 iptables
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      # What has waited longest, and the inputs of the fuzzer. A key is never overwritten, so each run has its own.
+      - uses: actions/cache/restore@v4
+        with:
+          key: soak-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: soak-
+          path: |
+            target/soak/last-started.json
+            .ci/fuzz/corpus
+            .ci/fuzz/artifacts
+      - run: .ci/soak --minutes 320 --release --kafka target/kafka
+      - if: always()
+        uses: actions/cache/save@v4
+        with:
+          key: soak-${{ github.run_id }}-${{ github.run_attempt }}
+          path: |
+            target/soak/last-started.json
+            .ci/fuzz/corpus
+            .ci/fuzz/artifacts
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: soak-failures
+          include-hidden-files: true
+          path: |
+            target/soak/failures
+            .ci/fuzz/artifacts
