@@ -115,6 +115,8 @@ pub struct CheckedLog {
     checkpointed_start: i64,
     /// Recovery would cut the log at `end_offset`.
     is_damaged: bool,
+    /// The disk cannot read the batches at `end_offset`, so where the log ends is unknown.
+    is_unreadable: bool,
 }
 
 /// A range of offsets that no batch covers, between two batches.
@@ -244,7 +246,7 @@ impl<'a> Checker<'a> {
         for (name, offsets, what) in committed {
             for (topic_partition, &offset) in offsets {
                 match checked.iter().find(|log| log.topic_partition == *topic_partition) {
-                    Some(log) if offset > log.end_offset => {
+                    Some(log) if offset > log.end_offset && !log.is_unreadable => {
                         let problem = format!(
                             "records of {topic_partition} up to offset {offset} were {what}, but the log ends at {}",
                             log.end_offset
@@ -333,11 +335,24 @@ impl<'a> Checker<'a> {
         }
         let first_base = bases.first().copied().unwrap_or(checkpointed_start);
         let mut walk = Walk { first_base, log_start_offset: checkpointed_start, next_offset: first_base, unsynced_tail, ..Walk::default() };
-        let mut is_damaged = false;
+        let (mut is_damaged, mut is_unreadable) = (false, false);
         for (n, &base) in bases.iter().enumerate() {
             self.counts.segments += 1;
-            if !self.check_segment(dir, base, &bases[n + 1..], &mut walk)? {
-                is_damaged = true;
+            is_damaged = match self.check_segment(dir, base, &bases[n + 1..], &mut walk) {
+                Err(error) if error.is_unreadable() => {
+                    let mut problem = format!("{}; the log is not checked from offset {} on", error.reason, walk.next_offset);
+                    if !is_metadata {
+                        problem += &format!(
+                            ". A running broker repairs it from another replica; if none has the records, use --accept-loss {topic_partition}"
+                        );
+                    }
+                    self.found(&error.path, error.bad_block(), problem, Repair::None);
+                    is_unreadable = true;
+                    true
+                }
+                is_sound => !is_sound?,
+            };
+            if is_damaged {
                 break;
             }
         }
@@ -345,22 +360,27 @@ impl<'a> Checker<'a> {
             return Ok(());
         }
         let start = checkpointed_start.max(bases.first().copied().unwrap_or(0));
-        if checkpointed_start > walk.next_offset {
+        if checkpointed_start > walk.next_offset && !is_unreadable {
             let problem = format!("the log ends at {}, before the start offset of its checkpoint, {checkpointed_start}", walk.next_offset);
             let first_offset = bases.first().copied().unwrap_or(0);
             let bytes = self.size_of_segments(dir, &bases)?;
             self.found(dir, None, problem, Repair::Cut { first_offset, last_offset: Some(walk.next_offset - 1), bytes });
         }
-        let bad_epochs = self.check_epochs(dir, &walk, metadata_snapshots.iter().copied().min().unwrap_or(start));
+        let bad_epochs = !is_unreadable && self.check_epochs(dir, &walk, metadata_snapshots.iter().copied().min().unwrap_or(start));
         for (offset, path) in producer_snapshots {
-            if let Err(problem) = snapshot_producers(&fs::read(&path)?) {
-                self.found(&path, None, problem.to_string(), Repair::Lossless("it is rebuilt from the log"));
-            } else if offset > walk.next_offset {
+            let problem = match fs::read(&path) {
+                Err(error) if error.is_unreadable() => Some(error.reason.to_string()),
+                content => snapshot_producers(&content?).err().map(|problem| problem.to_string()),
+            };
+            if let Some(problem) = problem {
+                self.found(&path, None, problem, Repair::Lossless("it is rebuilt from the log"));
+            } else if offset > walk.next_offset && !is_unreadable {
                 let problem = format!("it is of offset {offset}, but the log ends at {}", walk.next_offset);
                 self.found(&path, None, problem, Repair::Lossless("it is removed"));
             }
         }
-        let (end_offset, repairable) = (walk.next_offset, self.repairable);
+        // Recovery would fail at the bad block.
+        let (end_offset, repairable) = (walk.next_offset, if is_unreadable { 0 } else { self.repairable });
         self.logs.push(CheckedLog {
             dir: dir.to_owned(),
             topic_partition,
@@ -375,6 +395,7 @@ impl<'a> Checker<'a> {
             remote_epochs: if bad_epochs { walk.remote_epochs(dir) } else { Vec::new() },
             checkpointed_start,
             is_damaged,
+            is_unreadable,
         });
         Ok(())
     }
@@ -481,7 +502,11 @@ impl<'a> Checker<'a> {
             }
         }
         let txn_index = segment_path(dir, base, TXN_INDEX_SUFFIX, "");
-        if let Some((position, problem)) = txn_index_problem(&txn_index, base, segment_next, markers, walk)? {
+        let problem = match txn_index_problem(&txn_index, base, segment_next, markers, walk) {
+            Err(error) if error.is_unreadable() => Some((None, error.reason.to_string())),
+            problem => problem?,
+        };
+        if let Some((position, problem)) = problem {
             // A start does not read the markers, so it finds only some of these problems.
             self.found(&txn_index, position, problem, Repair::Lossless("--repair rebuilds it from the log"));
         }

@@ -9,7 +9,8 @@
 //! ```
 //!
 //! Invariant: offsets that cannot be read are never passed over as if they had no records.
-//! Invariant: damage does not take the log directory offline.
+//! Invariant: damage does not take the log directory offline. A block that the disk cannot read is damage
+//! too ([`super::bad_blocks`]); a disk that has failed as a whole is told by its failing writes.
 //! Invariant: damaged bytes are set aside before anything replaces them.
 //!
 //! Damage is known in memory only. After a restart the same checks find it again.

@@ -1,6 +1,7 @@
 //! Whether a log directory is still usable. Source: `LogDirFailureChannel`.
 //!
-//! Invariant: the first I/O error takes the directory offline until the node restarts.
+//! Invariant: the first I/O error takes the directory offline until the node restarts. A block
+//! of a segment or an index that cannot be read does not; see [`super::damage`].
 //!
 //! Differs: a full disk does not take the directory offline if the failed write can be left out.
 //! Appends are refused with KAFKA_STORAGE_ERROR, which clients retry, reads are served, and appends

@@ -12,9 +12,12 @@
 //! Each program reads both forms.
 
 use std::fs::File;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::bad_blocks::{BLOCK_BYTES, BadBlocks};
+use super::damage;
 use super::errors::StorageError;
 use super::fs;
 use super::open_files::LazyFile;
@@ -34,18 +37,27 @@ pub(super) struct EntryFile<const SIZE: usize> {
     /// Entries `[cached_from, len)` are in `cache`; `cached_from <= written`.
     cached_from: usize,
     cache: Vec<[u8; SIZE]>,
+    /// Found by [`EntryFile::readable_entry`].
+    bad_blocks: BadBlocks,
 }
 
 impl<const SIZE: usize> EntryFile<SIZE> {
     /// Returns the file of an existing segment, which is opened when it is first used.
     pub(super) fn existing(path: PathBuf) -> Result<EntryFile<SIZE>, StorageError> {
         let len = fs::size(&path)?.unwrap_or(0) as usize / SIZE;
-        Ok(EntryFile { file: LazyFile::new(path), is_dirty: false, written: len, cached_from: len, cache: Vec::new() })
+        Ok(EntryFile { written: len, cached_from: len, ..EntryFile::missing(path) })
     }
 
     /// Returns a file that does not exist yet. [`EntryFile::ensure`] or the first write creates it.
     pub(super) fn missing(path: PathBuf) -> EntryFile<SIZE> {
-        EntryFile { file: LazyFile::new(path), is_dirty: false, written: 0, cached_from: 0, cache: Vec::new() }
+        EntryFile {
+            file: LazyFile::new(path),
+            is_dirty: false,
+            written: 0,
+            cached_from: 0,
+            cache: Vec::new(),
+            bad_blocks: BadBlocks::default(),
+        }
     }
 
     /// Creates the file if it is missing.
@@ -106,6 +118,42 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         Ok(entry)
     }
 
+    /// Returns entry `n`, or if the disk cannot read it, the last readable one before it, or else zeroes.
+    /// It is for indexes whose entries only say where a search begins.
+    pub(super) fn readable_entry(&mut self, mut n: usize) -> Result<[u8; SIZE], StorageError> {
+        loop {
+            let bad = match self.bad_blocks_at(n) {
+                Some(bad) => bad,
+                None => match fs::with_retry(|| self.entry(n)) {
+                    Err(error) if error.is_unreadable() => {
+                        let position = (n * SIZE) as u64;
+                        if !self.has_bad_blocks() {
+                            damage::announce(self.path(), position, format_args!("({}): the scrub rebuilds this index", error.reason));
+                        }
+                        self.bad_blocks.add(position)
+                    }
+                    entry => return entry,
+                },
+            };
+            let Some(before) = (bad.start as usize / SIZE).checked_sub(1) else { return Ok([0; SIZE]) };
+            n = before;
+        }
+    }
+
+    fn bad_blocks_at(&self, n: usize) -> Option<Range<u64>> {
+        self.bad_blocks.first_in((n * SIZE) as u64..((n + 1) * SIZE) as u64).filter(|_| n < self.cached_from)
+    }
+
+    pub(super) fn has_bad_blocks(&self) -> bool {
+        !self.bad_blocks.is_empty()
+    }
+
+    /// Reads an entry of each block.
+    pub(super) fn find_bad_blocks(&mut self) -> Result<(), StorageError> {
+        let mut entries = (0..self.cached_from).step_by(BLOCK_BYTES / SIZE).chain(self.cached_from.checked_sub(1));
+        entries.try_for_each(|n| self.readable_entry(n).map(drop))
+    }
+
     /// Returns all entries, as the file has them once they are written.
     pub(super) fn bytes(&self) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; self.cached_from * SIZE];
@@ -127,7 +175,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         let (mut low, mut high) = (0, self.cached_from);
         while low < high {
             let middle = low + (high - low) / 2;
-            if pred(&self.entry(middle)?) {
+            if pred(&self.readable_entry(middle)?) {
                 low = middle + 1;
             } else {
                 high = middle;
@@ -144,8 +192,11 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         }
     }
 
-    /// Keeps the first `len` entries.
-    pub(super) fn truncate(&mut self, len: usize) -> Result<(), StorageError> {
+    /// Keeps the first `len` entries, without unreadable ones at their end.
+    pub(super) fn truncate(&mut self, mut len: usize) -> Result<(), StorageError> {
+        while len > 0 && self.bad_blocks_at(len - 1).is_some() {
+            len -= 1;
+        }
         if len >= self.len() {
             return Ok(());
         }
@@ -158,6 +209,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         if len < self.written {
             fs::set_len(&*self.writable()?, self.path(), (len * SIZE) as u64)?;
             self.written = len;
+            self.bad_blocks.forget(|bad| bad.start >= (len * SIZE) as u64);
         }
         Ok(())
     }
@@ -168,6 +220,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         fs::set_len(&*self.writable()?, self.path(), 0)?;
         (self.written, self.cached_from) = (0, 0);
         self.cache.clear();
+        self.bad_blocks.forget(|_| true);
         Ok(())
     }
 

@@ -4,6 +4,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rustix::io::Errno;
+
 /// A failed file operation: which file and why. The error has already taken the file's log
 /// directory offline, unless the disk was full ([`StorageError::is_full`]) or only some bytes of a
 /// segment are damaged.
@@ -28,13 +30,48 @@ impl StorageError {
         matches!(self.reason.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
     }
 
-    /// Returns whether the disk has answered, but with other bytes than were written. The rest of the
-    /// log and of its directory stays in use.
+    /// Returns whether some bytes of a segment are corrupt or unreadable. The rest of the log and of
+    /// its directory stays in use.
     #[doc(hidden)]
     pub fn is_damage(&self) -> bool {
         self.reason.get_ref().is_some_and(|reason| reason.is::<Damaged>())
     }
+
+    /// Returns whether this error of a read is one that a single bad block causes. Whether the whole
+    /// disk has failed shows when it is written to.
+    #[doc(hidden)]
+    pub fn is_unreadable(&self) -> bool {
+        // Direct reads report a medium error as ENODATA, and some file systems a wrong checksum as EBADMSG.
+        const OF_A_BAD_BLOCK: [Errno; 4] = [Errno::IO, Errno::NODATA, Errno::BADMSG, Errno::ILSEQ];
+        self.bad_block().is_some() || Errno::from_io_error(&self.reason).is_some_and(|errno| OF_A_BAD_BLOCK.contains(&errno))
+    }
+
+    pub(super) fn of_bad_block(path: impl Into<PathBuf>, position: u64) -> StorageError {
+        StorageError::new(path, std::io::Error::other(BadBlock(position)))
+    }
+
+    /// Returns the position of the block that could not be read, if it is known.
+    pub(super) fn bad_block(&self) -> Option<u64> {
+        self.reason.get_ref()?.downcast_ref::<BadBlock>().map(|block| block.0)
+    }
+
+    /// Keeps the error of a read from taking the directory offline, if a bad block can have caused it.
+    pub(super) fn into_damage_if_unreadable(self) -> StorageError {
+        if !self.is_unreadable() {
+            return self;
+        }
+        StorageError::new(self.path, std::io::Error::new(std::io::ErrorKind::InvalidData, Damaged(self.reason.to_string())))
+    }
+
+    /// Returns an error that takes the directory offline, whatever this one is.
+    pub(super) fn to_fatal(&self) -> StorageError {
+        StorageError::new(&self.path, std::io::Error::other(self.reason.to_string()))
+    }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("I/O error: the disk cannot read the block at byte {0}")]
+struct BadBlock(u64);
 
 /// The reason of an error for which [`StorageError::is_damage`] holds.
 #[derive(Debug, thiserror::Error)]

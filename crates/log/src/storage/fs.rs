@@ -19,6 +19,7 @@ use std::sync::{Arc, mpsc};
 
 use rustix::fs::FileType;
 
+use super::bad_blocks::blocks_of;
 use super::errors::StorageError;
 
 pub(crate) mod calls;
@@ -55,18 +56,33 @@ fn check_sync(path: &Path) -> Result<(), StorageError> {
 /// Returns the whole content of a file.
 pub fn read(path: &Path) -> Result<Vec<u8>, StorageError> {
     faults::check(path)?;
+    faults::check_read(path, 0, usize::MAX)?;
     let _call = Call::on(path)?;
     with_descriptor(|| fs::read(path)).map_err(failed(path))
 }
 
 /// Returns the whole content of a file, or None if it does not exist.
 pub fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
-    faults::check(path)?;
-    let _call = Call::on(path)?;
-    match with_descriptor(|| fs::read(path)) {
-        Ok(content) => Ok(Some(content)),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(StorageError::new(path, error)),
+    match read(path) {
+        Err(error) if error.reason.kind() == ErrorKind::NotFound => Ok(None),
+        content => content.map(Some),
+    }
+}
+
+/// Runs a read, and once more if it fails as for a bad block.
+pub(super) fn with_retry<T>(mut read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
+    read().or_else(|error| if error.is_unreadable() { read() } else { Err(error) })
+}
+
+/// Runs a read of something that its caller can rebuild or do without. Returns an empty value if the
+/// disk cannot read it.
+pub(super) fn empty_if_unreadable<T: Default>(read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
+    match with_retry(read) {
+        Err(error) if error.is_unreadable() => {
+            tracing::warn!(%error, "skipping data that the disk cannot read");
+            Ok(T::default())
+        }
+        result => result,
     }
 }
 
@@ -372,6 +388,7 @@ pub fn open(path: &Path) -> Result<File, StorageError> {
 /// number of bytes read.
 pub fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Result<usize, StorageError> {
     faults::check(path)?;
+    faults::check_read(path, position, buffer.len())?;
     let _call = Call::on(path)?;
     let mut done = 0;
     while done < buffer.len() {
@@ -389,6 +406,7 @@ pub fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Re
 /// As [`read_at`], into a new buffer of `len` bytes, which is not zeroed first.
 pub(super) fn read_new_at(file: &File, path: &Path, len: usize, position: u64) -> Result<Vec<u8>, StorageError> {
     faults::check(path)?;
+    faults::check_read(path, position, len)?;
     let _call = Call::on(path)?;
     let mut buffer = Vec::with_capacity(len);
     while buffer.len() < len {
@@ -444,18 +462,29 @@ pub fn write_vectored_at(file: &File, path: &Path, mut slices: &mut [IoSlice<'_>
 pub fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
     faults::check(path)?;
     faults::will_write(path);
+    faults::will_truncate(path, len);
     let _call = Call::on(path)?;
     file.set_len(len).map_err(failed(path))
 }
 
 /// Copies `bytes` of `source`, whose name is `from`, to the beginning of the file `to`. Returns that
-/// file, which is not synced.
+/// file, which is not synced. The copy has zeroes in place of blocks that the disk cannot read.
 pub(super) fn copy_range(source: &File, from: &Path, bytes: Range<u64>, to: &Path) -> Result<File, StorageError> {
     const PIECE_BYTES: u64 = 1 << 20;
     let (target, mut buffer) = (open_or_create(to)?, Vec::new());
     for position in bytes.clone().step_by(PIECE_BYTES as usize) {
         buffer.resize(PIECE_BYTES.min(bytes.end - position) as usize, 0);
-        let read = read_at(source, from, &mut buffer, position)?;
+        let read = match read_at(source, from, &mut buffer, position) {
+            Err(error) if error.is_unreadable() => {
+                buffer.fill(0);
+                for block in blocks_of(position..position + buffer.len() as u64) {
+                    let part = &mut buffer[(block.start - position) as usize..(block.end - position) as usize];
+                    empty_if_unreadable(|| read_at(source, from, part, block.start))?;
+                }
+                buffer.len()
+            }
+            read => read?,
+        };
         write_at(&target, to, &buffer[..read], position - bytes.start)?;
     }
     Ok(target)
@@ -524,6 +553,14 @@ mod faults {
     pub(super) fn check(_: &Path) -> Result<(), StorageError> {
         Ok(())
     }
+
+    #[inline(always)]
+    pub(super) fn check_read(_: &Path, _: u64, _: usize) -> Result<(), StorageError> {
+        Ok(())
+    }
+
+    #[inline(always)]
+    pub(super) fn will_truncate(_: &Path, _: u64) {}
 
     #[inline(always)]
     pub(super) fn at_most(wanted: usize) -> usize {

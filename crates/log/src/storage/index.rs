@@ -41,7 +41,7 @@ impl OffsetIndex {
     pub(super) fn last(&mut self) -> Result<(i64, u64), StorageError> {
         match self.file.len() {
             0 => Ok((self.base_offset, 0)),
-            len => self.file.entry(len - 1).map(|entry| self.parse(&entry)),
+            len => self.file.readable_entry(len - 1).map(|entry| self.parse(&entry)),
         }
     }
 
@@ -51,7 +51,7 @@ impl OffsetIndex {
         let relative = offset - self.base_offset;
         match self.file.partition_point(|entry| relative_offset(entry) <= relative)? {
             0 => Ok((self.base_offset, 0)),
-            n => self.file.entry(n - 1).map(|entry| self.parse(&entry)),
+            n => self.file.readable_entry(n - 1).map(|entry| self.parse(&entry)),
         }
     }
 
@@ -60,7 +60,7 @@ impl OffsetIndex {
         let before = |entry: &[u8; ENTRY_SIZE]| u64::from(u32::from_be_bytes(entry[4..].try_into().expect("four bytes"))) < position;
         match self.file.partition_point(before)? {
             n if n == self.file.len() => Ok(None),
-            n => self.file.entry(n).map(|entry| Some(self.parse(&entry).0)),
+            n => self.file.readable_entry(n).map(|entry| Some(self.parse(&entry).0)),
         }
     }
 

@@ -29,6 +29,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::bad_blocks::block_at;
 use super::checkpoint;
 use super::damage::{self, Spoils};
 use super::epochs::LeaderEpochs;
@@ -186,6 +187,7 @@ impl LogLoader<'_> {
             self.recover_unflushed(&mut segments, &txn_indexes, &mut epochs)?;
         } else if let Some(last) = segments.values().next_back().cloned()
             && last.read_end()?.1 < last.size_bytes()
+            && !last.has_bad_blocks()
         {
             tracing::warn!(path = %last.path().display(), "the log was closed cleanly but does not end with a whole batch");
             let before = segments.range(..last.base_offset()).map(|(base, segment)| (*base, segment.clone())).collect();
@@ -193,9 +195,14 @@ impl LogLoader<'_> {
         }
         let mut log_end_offset = None;
         if let Some(last) = segments.values().next_back() {
-            // It has been recovered, or ends with a whole batch.
-            let (mut end, synced_end) = (last.read_end()?.0, self.options.recovery_point);
-            if self.options.had_clean_shutdown && end != synced_end && last.would_end_at(synced_end)? {
+            // It has been recovered, or ends with a whole batch, or with batches that the disk cannot read.
+            let ((mut end, position), synced_end) = (last.read_end()?, self.options.recovery_point);
+            let is_unreadable = position < last.size_bytes() && last.has_bad_blocks();
+            if is_unreadable && !(self.options.had_clean_shutdown && end < synced_end) {
+                // Nothing says where the log ends.
+                return Err(StorageError::of_bad_block(last.path(), block_at(position).start));
+            }
+            if self.options.had_clean_shutdown && end != synced_end && (is_unreadable || last.would_end_at(synced_end)?) {
                 end = synced_end;
                 last.set_end_offset(end);
                 last.survey(end - 1, u64::MAX)?;
@@ -303,7 +310,7 @@ impl LogLoader<'_> {
         }
         let mut aborted = Vec::new();
         for &base_offset in &bases {
-            self.open(base_offset)?.collect_aborted(first, first, &mut aborted)?;
+            fs::empty_if_unreadable(|| self.open(base_offset)?.collect_aborted(first, first, &mut aborted))?;
         }
         let mut open: Vec<(i64, i64)> = aborted.iter().map(|txn| (txn.producer_id, txn.first_offset)).collect();
         for offset in found.iter().filter_map(|path| ProducerState::snapshot_offset(path)).filter(|offset| *offset > first) {

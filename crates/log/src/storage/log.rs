@@ -195,7 +195,9 @@ impl Log {
     /// Opens a log whose directory is known to exist. `is_start_known` tells a log start offset of 0
     /// from a missing entry.
     pub(super) fn load(options: LogOptions, is_start_known: bool) -> Result<Log, StorageError> {
-        let loaded = Log::open_inner(&options, false, is_start_known);
+        // A directory must not stay online without one of its logs.
+        let loaded =
+            Log::open_inner(&options, false, is_start_known).map_err(|error| if error.is_damage() { error.to_fatal() } else { error });
         options.dir_health.note(loaded)
     }
 

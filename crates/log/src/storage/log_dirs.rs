@@ -636,6 +636,8 @@ pub fn java_date(now_ms: i64) -> String {
 }
 
 #[cfg(test)]
+mod bad_block_tests;
+#[cfg(test)]
 mod checkpoint_tests;
 #[cfg(test)]
 mod damage_tests;

@@ -8,6 +8,7 @@
 //! Invariant: a batch is opaque bytes. Only validation, compaction and lookup by timestamp read its
 //! records.
 
+mod bad_blocks;
 pub mod check;
 pub mod checkpoint;
 pub mod chores;

@@ -431,7 +431,7 @@ impl ProducerState {
         self.unreplicated.clear();
         while let Some(offset) = self.latest_snapshot_offset() {
             let path = self.snapshot_path(offset);
-            let Ok(mut producers) = parse_snapshot(&fs::read(&path)?) else {
+            let Ok(mut producers) = parse_snapshot(&fs::empty_if_unreadable(|| fs::read(&path))?) else {
                 tracing::warn!(path = %path.display(), "removing a corrupt producer snapshot");
                 self.remove_snapshot(offset)?;
                 continue;
@@ -467,7 +467,7 @@ impl ProducerState {
 
     /// Returns the content of the snapshot at `offset`, unless it is missing or damaged.
     pub(super) fn read_snapshot(&self, offset: i64) -> Result<Option<Vec<u8>>, StorageError> {
-        Ok(fs::read_if_exists(&self.snapshot_path(offset))?.filter(|content| parse_snapshot(content).is_ok()))
+        Ok(fs::empty_if_unreadable(|| fs::read_if_exists(&self.snapshot_path(offset)))?.filter(|content| parse_snapshot(content).is_ok()))
     }
 
     /// Writes the snapshot at `offset`, durably.

@@ -1,6 +1,7 @@
 //! Reads the batches of a segment file without mapping it: headers only, or whole batches.
 //!
 //! Invariant: a length found in a file is allocated only if the file holds that many bytes.
+//! Invariant: a bad block fails only the reads that want its bytes, not those that read ahead into it.
 
 use std::fs::File;
 use std::ops::Range;
@@ -8,9 +9,10 @@ use std::path::Path;
 
 use crate::protocol::batch::{BATCH_OVERHEAD, BatchError, BatchHeader, BatchView};
 
+use super::bad_blocks::{BLOCK_BYTES, BadBlocks, block_at, blocks_of};
 use super::errors::StorageError;
 use super::fs;
-use super::fs::uncached::{self, BLOCK_BYTES};
+use super::fs::uncached;
 
 /// The bytes read at a time for headers only: about the distance between two index entries.
 const HEADER_CHUNK: usize = 8 * 1024;
@@ -29,13 +31,21 @@ pub(super) struct Window<'a> {
     chunk: usize,
     /// The file is from [`uncached::open`].
     is_uncached: bool,
+    /// The unreadable bytes at which those that are `held` end.
+    bad: Option<Range<u64>>,
+    known_bad: Option<&'a BadBlocks>,
 }
 
 impl<'a> Window<'a> {
     /// Returns a window on the first `end` bytes of a file. It reads `chunk` bytes at a time unless
     /// more are wanted.
     pub(super) fn new(file: &'a File, path: &'a Path, end: u64, chunk: usize) -> Window<'a> {
-        Window { file, path, end, start: 0, buffer: Vec::new(), held: 0..0, chunk, is_uncached: false }
+        Window { file, path, end, start: 0, buffer: Vec::new(), held: 0..0, chunk, is_uncached: false, bad: None, known_bad: None }
+    }
+
+    /// Has the window avoid the blocks in `known_bad`, and add those that it finds.
+    pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> Window<'a> {
+        Window { known_bad: Some(known_bad), ..self }
     }
 
     /// Returns a window for reading about so many `bytes` in a row.
@@ -49,17 +59,72 @@ impl<'a> Window<'a> {
 
     /// Returns `wanted` bytes from `position` on, fewer only at the end.
     pub(super) fn bytes(&mut self, position: u64, wanted: usize) -> Result<&[u8], StorageError> {
+        let path = self.path;
+        match self.readable_bytes(position, wanted)? {
+            (bytes, None) => Ok(bytes),
+            (_, Some(bad)) => Err(StorageError::of_bad_block(path, bad.start)),
+        }
+    }
+
+    /// As [`Window::bytes`], but stops at unreadable bytes, and then also returns where those are.
+    pub(super) fn readable_bytes(&mut self, position: u64, wanted: usize) -> Result<(&[u8], Option<Range<u64>>), StorageError> {
         let available = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
         let wanted = wanted.min(available);
-        if position < self.start || position + wanted as u64 > self.start + (self.held.end - self.held.start) as u64 {
-            self.read(position, wanted.max(self.chunk).min(available))?;
+        let is_held = position + wanted as u64 <= self.start + (self.held.end - self.held.start) as u64;
+        if position < self.start || (!is_held && self.bad.as_ref().is_none_or(|bad| bad.end <= position)) {
+            self.read_until_bad(position..position + wanted.max(self.chunk).min(available) as u64)?;
         }
-        let from = self.held.start + (position - self.start) as usize;
-        Ok(&self.buffer[from..(from + wanted).min(self.held.end)])
+        let from = (self.held.start + (position - self.start) as usize).min(self.held.end);
+        let bytes = &self.buffer[from..(from + wanted).min(self.held.end)];
+        Ok((bytes, if bytes.len() < wanted { self.bad.clone() } else { None }))
+    }
+
+    /// Calls `visit` with the pieces of `bytes`, each with its position.
+    pub(super) fn visit(
+        &mut self,
+        bytes: Range<u64>,
+        mut visit: impl FnMut(&[u8], u64) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let chunk = self.chunk;
+        for position in bytes.clone().step_by(chunk) {
+            visit(self.bytes(position, (bytes.end - position).min(chunk as u64) as usize)?, position)?;
+        }
+        Ok(())
+    }
+
+    fn read_until_bad(&mut self, bytes: Range<u64>) -> Result<(), StorageError> {
+        self.bad = None;
+        let mut bad = self.known_bad.and_then(|known| known.first_in(bytes.clone()));
+        let (position, end) = (bytes.start, bad.as_ref().map_or(bytes.end, |bad| bad.start.max(bytes.start)));
+        match self.read(position, (end - position) as usize) {
+            // Reading each block by itself finds the bad one, and retries a transient error.
+            Err(error) if error.is_unreadable() => {
+                let mut content = Vec::new();
+                for block in blocks_of(position..end) {
+                    match self.read(block.start, (block.end - block.start) as usize) {
+                        Err(error) if error.is_unreadable() => {
+                            bad = Some(self.known_bad.map_or(block_at(block.start), |known| known.add(block.start)));
+                        }
+                        read => read?,
+                    }
+                    content.extend_from_slice(&self.buffer[self.held.clone()]);
+                    if position + (content.len() as u64) < block.end {
+                        break;
+                    }
+                }
+                (self.start, self.held, self.buffer) = (position, 0..content.len(), content);
+            }
+            read => read?,
+        }
+        self.bad = bad;
+        Ok(())
     }
 
     fn read(&mut self, position: u64, len: usize) -> Result<(), StorageError> {
         (self.start, self.held) = (position, 0..0);
+        if len == 0 {
+            return Ok(());
+        }
         if !self.is_uncached {
             self.held.end = if let Some(buffer) = self.buffer.get_mut(..len) {
                 fs::read_at(self.file, self.path, buffer, position)?
@@ -107,6 +172,12 @@ impl<'a> Headers<'a> {
         Headers { window: Window::new(file, path, end, HEADER_CHUNK), position }
     }
 
+    /// As [`Window::with_bad_blocks`]. A header in a bad block is then [`Next::Unreadable`] instead of
+    /// an error.
+    pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> Headers<'a> {
+        Headers { window: self.window.with_bad_blocks(known_bad), ..self }
+    }
+
     /// Returns what follows without moving on.
     pub(super) fn peek(&mut self) -> Result<Next, StorageError> {
         let position = self.position;
@@ -120,7 +191,11 @@ impl<'a> Headers<'a> {
         if position >= self.window.end {
             return Ok(Next::End);
         }
-        match BatchHeader::parse(self.window.bytes(position, BATCH_OVERHEAD)?) {
+        let header = match self.window.known_bad {
+            Some(_) => BatchHeader::parse(self.window.readable_bytes(position, BATCH_OVERHEAD)?.0),
+            None => BatchHeader::parse(self.window.bytes(position, BATCH_OVERHEAD)?),
+        };
+        match header {
             Ok(header) if position + header.size_bytes() as u64 <= self.window.end => {
                 self.position += header.size_bytes() as u64;
                 Ok(Next::Batch(Located { header, position }))

@@ -31,6 +31,7 @@ use crate::common::file_slice::FileSlice;
 use crate::protocol::batch::BatchHeader;
 use crate::protocol::records::Records;
 
+use super::bad_blocks::BadBlocks;
 use super::config::LogConfig;
 use super::damage::Spoils;
 use super::errors::StorageError;
@@ -39,7 +40,7 @@ use super::index::OffsetIndex;
 use super::open_files::LazyFile;
 use super::padding::Padding;
 use super::producer_state::CompletedTxn;
-use super::scan::{Headers, Next};
+use super::scan::{Headers, Next, Window};
 use super::time_index::{TimeIndex, TimestampOffset};
 use super::txn_index::{AbortedTxn, TxnIndex};
 
@@ -49,6 +50,7 @@ mod names;
 mod recovery;
 mod search;
 mod survey;
+mod unreadable;
 mod walk;
 
 pub(super) use batch::{StampedBatch, end_txn_marker, end_txn_marker_of, producer_batch};
@@ -134,6 +136,7 @@ pub(super) struct Segment {
     failed_sync: Mutex<Option<Box<StorageError>>>,
     inner: Mutex<Inner>,
     damage: KnownDamage,
+    bad_blocks: BadBlocks,
     /// Where the bytes begin that this process has written lately, now and after the next
     /// [`Segment::age`].
     fresh_from: [AtomicU64; 2],
@@ -186,6 +189,7 @@ impl Segment {
                 gap_before_last: None,
             }),
             damage: KnownDamage::default(),
+            bad_blocks: BadBlocks::default(),
             fresh_from: Default::default(),
         }
     }
@@ -233,6 +237,7 @@ impl Segment {
             base_offset,
             size: AtomicU64::new(size),
             damage: KnownDamage::default(),
+            bad_blocks: BadBlocks::default(),
             fresh_from: [size; 2].map(AtomicU64::new),
             padding: Padding::default(),
             file,
@@ -265,6 +270,15 @@ impl Segment {
         self.file.open()
     }
 
+    /// Returns a window on the first `end` bytes of the `.log` file, for reading about so many `bytes`.
+    fn window<'a>(&'a self, file: &'a File, end: u64, bytes: u64) -> Window<'a> {
+        Window::for_bytes(file, self.path(), end, bytes).with_bad_blocks(&self.bad_blocks)
+    }
+
+    fn headers<'a>(&'a self, file: &'a File, position: u64, end: u64) -> Headers<'a> {
+        Headers::new(file, self.path(), position, end).with_bad_blocks(&self.bad_blocks)
+    }
+
     /// Returns `[position, position + len)` of the file, to be read when it is sent, or its bytes
     /// if too many files are open already.
     pub(super) fn records(&self, position: u64, len: usize) -> Result<Records, StorageError> {
@@ -273,7 +287,7 @@ impl Segment {
             return Ok(Records::File(FileSlice { file, position, len }));
         }
         let mut bytes = vec![0; len];
-        let read = fs::read_at(&file, self.path(), &mut bytes, position)?;
+        let read = fs::read_at(&file, self.path(), &mut bytes, position).map_err(StorageError::into_damage_if_unreadable)?;
         bytes.truncate(read);
         Ok(Records::Bytes(bytes.into()))
     }
@@ -333,6 +347,10 @@ impl Segment {
         if size == 0 {
             return Ok(false);
         }
+        // Recovery after a crash cannot pass a bad block, and a write to a part of one fails.
+        if self.has_bad_blocks() {
+            return Ok(true);
+        }
         let waited = match self.first_batch_timestamp()? {
             Some(first) if first >= 0 => params.max_timestamp.saturating_sub(first),
             _ => params.now_ms - self.inner().created_ms,
@@ -350,7 +368,7 @@ impl Segment {
         if size == 0 {
             return Ok(None);
         }
-        let first = match Headers::new(&*self.file()?, self.path(), 0, size).next()? {
+        let first = match self.headers(&*self.file()?, 0, size).next()? {
             Next::Batch(first) => Some(first.header.max_timestamp),
             Next::Unreadable(_) if !self.is_damaged() => self.survey(self.base_offset, 1).map(|()| None)?,
             Next::Unreadable(_) | Next::End => None,
@@ -474,6 +492,7 @@ impl Segment {
         self.set_end_offset(offset);
         if let Some(position) = position {
             self.damage.forget(&mut damage, |damage| damage.bytes.start >= position);
+            self.bad_blocks.forget(|bad| bad.start >= position);
             self.size.store(position, Ordering::Release);
             fs::set_len(&file, self.path(), position)?;
             self.padding.is_gone();

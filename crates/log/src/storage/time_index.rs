@@ -53,7 +53,7 @@ impl TimeIndex {
         }
         let last = match self.file.len() {
             0 => TimestampOffset { timestamp: -1, offset: self.base_offset },
-            len => self.file.entry(len - 1).map(|entry| self.parse(&entry))?,
+            len => self.file.readable_entry(len - 1).map(|entry| self.parse(&entry))?,
         };
         self.last = Some(last);
         Ok(last)
@@ -64,7 +64,7 @@ impl TimeIndex {
     pub(super) fn lookup(&mut self, target: i64) -> Result<TimestampOffset, StorageError> {
         match self.file.partition_point(|entry| timestamp(entry) <= target)? {
             0 => Ok(TimestampOffset { timestamp: -1, offset: self.base_offset }),
-            n => self.file.entry(n - 1).map(|entry| self.parse(&entry)),
+            n => self.file.readable_entry(n - 1).map(|entry| self.parse(&entry)),
         }
     }
 

@@ -22,7 +22,7 @@ pub(super) struct TxnIndexList(BTreeMap<i64, usize>);
 
 impl TxnIndexList {
     pub(super) fn read(dir: &Path) -> Result<TxnIndexList, StorageError> {
-        let content = fs::read_if_exists(&dir.join(TXN_INDEX_LIST))?.unwrap_or_default();
+        let content = fs::empty_if_unreadable(|| fs::read_if_exists(&dir.join(TXN_INDEX_LIST)))?.unwrap_or_default();
         let parse = |line: &str| line.split_once(' ').and_then(|(base, len)| Some((base.parse().ok()?, len.parse().ok()?)));
         Ok(TxnIndexList(String::from_utf8_lossy(&content).lines().filter_map(parse).collect()))
     }

@@ -29,7 +29,7 @@ use crate::storage::log::{Log, LogOptions};
 use crate::storage::segment::{INDEX_SUFFIX, Segment, TIME_INDEX_SUFFIX, segment_path};
 
 /// Returns the damage that was taken out. Damage at the very end of the log is left to recovery, because
-/// nothing says which offsets it had.
+/// nothing says which offsets it had, unless a bad block would stop recovery.
 pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
     let (config, bases) = (Arc::new(LogConfig::default()), segment_base_offsets(&fs::list(&log.dir)?));
     let epochs = LeaderEpochs::load(&log.dir).unwrap_or_else(|_| LeaderEpochs::new(&log.dir));
@@ -39,7 +39,11 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         segment.set_end_offset(bases.get(n + 1).copied().unwrap_or(base_offset.saturating_add(i64::from(i32::MAX))));
         segment.has_lost_records()?;
         let mut damage = segment.damage();
-        damage.retain(|damage| n + 1 < bases.len() || damage.bytes.end < segment.size_bytes());
+        let is_at_end = |damage: &mut Damage| n + 1 == bases.len() && damage.bytes.end == segment.size_bytes();
+        if let Some(last) = damage.pop_if(is_at_end).filter(|_| segment.has_bad_blocks()) {
+            // Committed offsets are not given out again.
+            damage.push(Damage { offsets: last.offsets.start..log.high_watermark.clamp(last.offsets.start, last.offsets.end), ..last });
+        }
         segments.push((segment, damage));
     }
     let (markers, mut lost) = (lost_markers(&log.dir, &segments)?, Vec::new());

@@ -32,7 +32,13 @@ impl IndexWalk {
         let Ok(index) = &mut self.index else { return Ok(()) };
         let mut problems = Vec::new();
         while self.next < index.len() {
-            let entry = index.entry(self.next)?;
+            let entry = match index.entry(self.next) {
+                Err(error) if error.is_unreadable() => {
+                    self.index = Err(error.reason.to_string());
+                    return Ok(());
+                }
+                entry => entry?,
+            };
             let position = u64::try_from(entry.position).unwrap_or(u64::MAX);
             if position >= batch.position + batch.size_bytes {
                 break;
@@ -86,7 +92,13 @@ impl TimeIndexWalk {
     pub(super) fn pass(&mut self, batch: &LogBatch) -> Result<(), StorageError> {
         let Ok(index) = &mut self.index else { return Ok(()) };
         while self.next < index.len() {
-            let entry = index.entry(self.next)?;
+            let entry = match index.entry(self.next) {
+                Err(error) if error.is_unreadable() => {
+                    self.index = Err(error.reason.to_string());
+                    return Ok(());
+                }
+                entry => entry?,
+            };
             if entry.offset > batch.header.last_offset() {
                 break;
             }

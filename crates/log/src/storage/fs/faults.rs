@@ -1,5 +1,5 @@
 //! A failing disk for tests: operations that return an error, a disk that fills up during a write,
-//! short reads, flipped bits, and a power cut that loses unsynced data.
+//! short reads, flipped bits, bad sectors, and a power cut that loses unsynced data.
 //!
 //! The files are real. For each file with unsynced changes [`Disk`] remembers its content at the
 //! last sync, and for each directory the names that were created, renamed and removed since its
@@ -25,6 +25,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::StorageError;
 use crate::common::random::Random;
+use crate::storage::bad_blocks::{block_at, overlap};
 
 /// The number of bytes that reach a disk together.
 const SECTOR: usize = 512;
@@ -130,6 +131,64 @@ pub(super) fn check(path: &Path) -> Result<(), StorageError> {
             Ok(())
         }
         None => Ok(()),
+    }
+}
+
+/// A sector of a file whose reads fail with EIO on every thread, until this is dropped. It follows the
+/// file through renames. Writing to it does not help, but truncating the file before it does.
+pub(crate) struct BadSector(Arc<Sector>);
+
+struct Sector {
+    /// Held so that no other file gets its inode.
+    file: File,
+    position: u64,
+    failures_left: AtomicUsize,
+}
+
+static BAD_SECTORS: Mutex<Vec<Arc<Sector>>> = Mutex::new(Vec::new());
+
+fn bad_sectors() -> MutexGuard<'static, Vec<Arc<Sector>>> {
+    BAD_SECTORS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn bad_sectors_of(path: &Path) -> Vec<Arc<Sector>> {
+    let id = |metadata: std::io::Result<fs::Metadata>| metadata.ok().map(|it| (it.dev(), it.ino()));
+    let mut sectors = bad_sectors().clone();
+    sectors.retain(|sector| id(sector.file.metadata()) == id(fs::metadata(path)));
+    sectors
+}
+
+impl BadSector {
+    pub(crate) fn new(path: &Path, position: u64) -> BadSector {
+        BadSector::failing(path, position, usize::MAX)
+    }
+
+    /// Returns a sector that fails only so many reads.
+    pub(crate) fn failing(path: &Path, position: u64, reads: usize) -> BadSector {
+        let sector = Arc::new(Sector { file: File::open(path).expect("opened"), position, failures_left: reads.into() });
+        bad_sectors().push(Arc::clone(&sector));
+        BadSector(sector)
+    }
+}
+
+impl Drop for BadSector {
+    fn drop(&mut self) {
+        bad_sectors().retain(|sector| !Arc::ptr_eq(sector, &self.0));
+    }
+}
+
+/// Fails a read that touches the block of a bad sector.
+pub(super) fn check_read(path: &Path, position: u64, len: usize) -> Result<(), StorageError> {
+    let fails = |sector: &Arc<Sector>| {
+        overlap(&block_at(sector.position), &(position..position.saturating_add(len as u64)))
+            && sector.failures_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    };
+    if bad_sectors_of(path).iter().any(fails) { Err(StorageError::new(path, rustix::io::Errno::IO.into())) } else { Ok(()) }
+}
+
+pub(super) fn will_truncate(path: &Path, len: u64) {
+    for sector in bad_sectors_of(path).iter().filter(|sector| len <= block_at(sector.position).start) {
+        sector.failures_left.store(0, Ordering::Relaxed);
     }
 }
 

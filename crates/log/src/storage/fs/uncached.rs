@@ -7,9 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use super::{Call, StorageError, failed, faults, with_descriptor};
-
-/// The memory, the position and the length of such a read must be multiples of the disk's block.
-pub(in crate::storage) const BLOCK_BYTES: usize = 4096;
+use crate::storage::bad_blocks::BLOCK_BYTES;
 
 /// Returns `None` if the file system has no such reads.
 pub(in crate::storage) fn open(path: &Path) -> Result<Option<File>, StorageError> {
@@ -35,9 +33,11 @@ fn open_uncached(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// As [`super::read_at`]. It fails with `InvalidInput` if the disk has larger blocks.
+/// As [`super::read_at`]. The memory, the position and the length must be multiples of the disk's
+/// block, or it fails with `InvalidInput`.
 pub(in crate::storage) fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Result<usize, StorageError> {
     faults::check(path)?;
+    faults::check_read(path, position, buffer.len())?;
     let _call = Call::on(path)?;
     let mut done = 0;
     // Only the end of the file leaves a part of a block.

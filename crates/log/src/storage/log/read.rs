@@ -87,7 +87,11 @@ struct Wanted {
 /// damage. Fails if none do.
 fn sound_len(segment: &Segment, start: Position, fetch_offset: i64, len: usize) -> Result<usize, StorageError> {
     let from = Boundary { position: start.position, offset: start.base_offset.min(fetch_offset).max(segment.base_offset()) };
-    segment.verify(from, start.position + len as u64)?;
+    let until = start.position + len as u64;
+    let verified = segment.verify(from, until)?;
+    if segment.damage_from(start.position).is_none_or(|damage| damage.bytes.start > verified.position) {
+        segment.verify_readable(verified, until)?;
+    }
     match segment.damage_from(start.position) {
         Some(damage) if damage.bytes.start <= start.position => Err(damage.into()),
         Some(damage) => Ok(len.min(usize::try_from(damage.bytes.start - start.position).unwrap_or(len))),
@@ -123,7 +127,8 @@ impl Log {
             Records::Bytes(bytes) => bytes,
             Records::File(slice) => {
                 let mut bytes = vec![0; slice.len];
-                let read = self.note(fs::read_at(&slice.file, &self.dir(), &mut bytes, slice.position))?;
+                let read = fs::with_retry(|| fs::read_at(&slice.file, &self.dir(), &mut bytes, slice.position));
+                let read = self.note(read.map_err(StorageError::into_damage_if_unreadable))?;
                 bytes.truncate(read);
                 bytes.into()
             }

@@ -1,9 +1,11 @@
-//! Repairs damage in place, with the same batches from another replica; see [`damage`].
+//! Repairs damage in place, with the same batches from another replica; see [`damage`]. A segment with
+//! bad blocks gets a new file instead, because a write to a part of a block must read the rest first.
 //!
 //! Invariant: only verified batches of this log's own history are written, and only if they fill the
 //! damaged bytes exactly. Every position stays as it is, so the indexes stay right, readers go on, and
 //! a crash leaves no more damage than there was.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,10 +14,14 @@ use super::Log;
 use crate::protocol::batch::{BatchHeader, Batches};
 use crate::storage::damage::{self, Damage, Spoils};
 use crate::storage::errors::StorageError;
+use crate::storage::fs;
 use crate::storage::segment::Segment;
 
 /// The batches for a repair in place are held in memory.
 const MOST_BYTES: u64 = 64 << 20;
+/// Loading removes files whose names end with `.deleted`, in Apache Kafka too.
+const NEW_FILE_SUFFIX: &str = ".repair.deleted";
+const WRITE_TEST_FILE: &str = "write-test.deleted";
 
 /// Another replica of the partition.
 pub trait Source: std::fmt::Display {
@@ -115,9 +121,110 @@ impl Log {
         sound_batches(self, &[source], offset, |_| true).is_ok()
     }
 
-    /// Sets the damaged bytes aside, and writes the batches of `sources` in their place.
+    /// Reads the blocks again that the disk could not read, because the error may have been transient.
+    /// If some still fail, it takes the directory offline unless that can be written to.
     #[doc(hidden)]
-    pub fn repair(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<(), RepairError> {
+    pub fn retry_bad_blocks(&self) {
+        let segments: Vec<Arc<Segment>> = self.all_segments().into_iter().filter(|segment| segment.has_bad_blocks()).collect();
+        segments.iter().for_each(|segment| self.retry_bad_blocks_of(segment));
+        if segments.iter().any(|segment| segment.has_bad_blocks()) {
+            self.test_write();
+        }
+    }
+
+    pub(in crate::storage) fn retry_bad_blocks_of(&self, segment: &Segment) {
+        // After an error the blocks stay bad, or their next reader finds what is wrong.
+        if segment.has_bad_blocks() && segment.retry_bad_blocks().unwrap_or(false) {
+            self.cleaning.mark_cleanable();
+        }
+    }
+
+    /// Takes the directory offline if a write fails. This tells a dead disk from a bad block even if
+    /// nothing is appended.
+    pub(in crate::storage) fn test_write(&self) {
+        let path = self.dir().join(WRITE_TEST_FILE);
+        let written = fs::write_synced(&path, b"test").and(fs::remove_file(&path));
+        if !written.as_ref().is_err_and(StorageError::is_full) {
+            let _ = self.note(written);
+        }
+    }
+
+    /// Sets the damaged bytes aside, and writes the batches of `sources` in their place. Returns the damage
+    /// that it has repaired: all in a segment with bad blocks, and none if `damage` is gone already.
+    #[doc(hidden)]
+    pub fn repair(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<Damage>, RepairError> {
+        let segment = self.segments().get(&damage.segment_base_offset).cloned().ok_or_else(has_changed)?;
+        if !segment.damage().contains(damage) {
+            return Ok(Vec::new());
+        }
+        let repaired = if segment.has_bad_blocks() {
+            let path = fs::with_suffix(segment.path(), NEW_FILE_SUFFIX);
+            self.repair_in_new_file(&segment, sources, &path).inspect_err(|_| drop(fs::remove_file(&path)))?
+        } else {
+            let batches = self.replacement(damage, sources)?;
+            self.set_damage_aside(damage)?;
+            let writer = self.open_writer()?;
+            if !self.note_unless_full(segment.overwrite(damage, &batches))? {
+                return Err(has_changed());
+            }
+            drop(writer);
+            self.note(segment.flush_records())?;
+            vec![damage.clone()]
+        };
+        self.cleaning.mark_cleanable();
+        Ok(repaired)
+    }
+
+    /// Writes the segment's sound batches and those of `sources` to `path`, and makes that its file. It
+    /// needs a source for every damaged range, because the old file's errors may be transient.
+    fn repair_in_new_file(&self, segment: &Arc<Segment>, sources: &[&dyn Source], path: &Path) -> Result<Vec<Damage>, RepairError> {
+        let replacements = |damage: &[Damage]| match damage.iter().map(Damage::len).sum::<u64>() {
+            ..=MOST_BYTES => damage.iter().map(|damage| self.replacement(damage, sources)).collect::<Result<Vec<_>, _>>(),
+            _ => Err(RepairError::NeedsRebuild),
+        };
+        // The whole segment is read only once the repair is likely to succeed.
+        let (truncations, known) = (self.truncations(), segment.damage());
+        let mut batches = replacements(&known)?;
+        let (size, available) = (segment.size_bytes(), fs::space(&self.dir())?.1);
+        if size + size / 4 > available {
+            return Err(RepairError::Failed(format!("a new segment file needs {} bytes, and {available} are free", size + size / 4)));
+        }
+        segment.visit_headers(0, |_, _| Ok(true))?;
+        let (damage, size) = (segment.damage(), segment.size_bytes());
+        if damage != known {
+            batches = replacements(&damage)?;
+        }
+        fs::remove_file(path)?;
+        let (file, mut copied) = (fs::open_or_create(path)?, 0);
+        for (damage, batches) in damage.iter().zip(&batches) {
+            segment.copy_to(copied..damage.bytes.start, &file, path)?;
+            fs::write_at(&file, path, batches, damage.bytes.start)?;
+            copied = damage.bytes.end;
+        }
+        segment.copy_to(copied..size, &file, path)?;
+        fs::sync(&file, path)?;
+        damage.iter().try_for_each(|damage| self.set_damage_aside(damage))?;
+
+        let _writer = self.open_writer()?;
+        let is_listed = self.segments().get(&segment.base_offset()).is_some_and(|listed| Arc::ptr_eq(listed, segment));
+        if !is_listed || self.truncations() != truncations || segment.damage() != damage {
+            return Err(has_changed());
+        }
+        if segment.size_bytes() > size {
+            segment.copy_to(size..segment.size_bytes(), &file, path)?;
+            fs::sync(&file, path)?;
+        }
+        self.note_unless_full(segment.replace_file(path))?;
+        self.note(fs::sync_dir(&self.dir()))?;
+        Ok(damage)
+    }
+
+    fn set_damage_aside(&self, damage: &Damage) -> Result<(), StorageError> {
+        damage::set_aside(&damage.path, damage.bytes.clone(), &damage::create_aside_dir(&self.dir(), &self.topic_partition)?)
+    }
+
+    /// Returns the batches of `sources` that fill the damaged bytes exactly.
+    fn replacement(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<u8>, RepairError> {
         let offsets = &damage.offsets;
         if damage.spoils != Spoils::Nothing || damage.len() > MOST_BYTES || offsets.is_empty() || offsets.start < self.log_start_offset() {
             return Err(RepairError::NeedsRebuild);
@@ -139,16 +246,10 @@ impl Log {
         if batches.len() as u64 != damage.len() {
             return Err(RepairError::NeedsRebuild);
         }
-        let has_changed = || RepairError::Failed("the log has changed meanwhile".to_owned());
-        let segment = self.segments().get(&damage.segment_base_offset).cloned().ok_or_else(has_changed)?;
-        damage::set_aside(&damage.path, damage.bytes.clone(), &damage::create_aside_dir(&self.dir(), &self.topic_partition)?)?;
-        let writer = self.open_writer()?;
-        if !self.note_unless_full(segment.overwrite(damage, &batches))? {
-            return Err(has_changed());
-        }
-        drop(writer);
-        self.note(segment.flush_records())?;
-        self.cleaning.mark_cleanable();
-        Ok(())
+        Ok(batches)
     }
+}
+
+fn has_changed() -> RepairError {
+    RepairError::Failed("the log has changed meanwhile".to_owned())
 }

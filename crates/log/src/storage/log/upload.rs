@@ -87,7 +87,7 @@ impl Log {
         if self.truncations() != truncations || self.local_log_start_offset() >= next_offset {
             return Ok(None);
         }
-        self.note(upload).map(Some)
+        self.note(upload.map_err(StorageError::into_damage_if_unreadable)).map(Some)
     }
 
     fn read_for_upload(&self, segment: &Segment, next_offset: i64, snapshot: Vec<u8>) -> Result<SegmentUpload, StorageError> {
@@ -102,6 +102,7 @@ impl Log {
                 return Err(damage.into());
             }
         }
+        segment.scrub_indexes()?;
         segment.verify_max_timestamp()?;
         let history = self.epochs().before(next_offset);
         let first = history.partition_point(|&(_, start)| start <= base_offset).saturating_sub(1);

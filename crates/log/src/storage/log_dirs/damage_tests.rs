@@ -26,13 +26,13 @@ fn config(compact: bool) -> Arc<LogConfig> {
 }
 
 /// One broker's replica of `t-0`.
-struct Replica {
-    dirs: Arc<LogDirs>,
-    node: Node,
+pub(super) struct Replica {
+    pub(super) dirs: Arc<LogDirs>,
+    pub(super) node: Node,
 }
 
 impl Replica {
-    fn empty(compact: bool) -> Replica {
+    pub(super) fn empty(compact: bool) -> Replica {
         let node = Node::new(2);
         let dirs = Arc::new(node.start());
         dirs.create(&tp(0), Uuid::from_u128(5), None, config(compact)).expect("created");
@@ -48,21 +48,21 @@ impl Replica {
         replica
     }
 
-    fn log(&self) -> Arc<Log> {
+    pub(super) fn log(&self) -> Arc<Log> {
         self.dirs.log(&tp(0)).expect("online")
     }
 
-    fn segment(&self, n: usize) -> PathBuf {
+    pub(super) fn segment(&self, n: usize) -> PathBuf {
         self.log().segment_paths().swap_remove(n)
     }
 
-    fn content(&self) -> Vec<u8> {
+    pub(super) fn content(&self) -> Vec<u8> {
         let content = |segment: Arc<Segment>| fs::read(segment.path()).expect("read").into_iter().take(segment.size_bytes() as usize);
         self.log().all_segments().into_iter().flat_map(content).collect()
     }
 
     /// Stops cleanly, calls `meanwhile`, and starts again.
-    fn restart(self, meanwhile: impl FnOnce(&Path)) -> Replica {
+    pub(super) fn restart(self, meanwhile: impl FnOnce(&Path)) -> Replica {
         let dir = self.log().dir();
         self.dirs.shutdown(1);
         drop(self.dirs);
@@ -70,7 +70,7 @@ impl Replica {
         Replica { dirs: Arc::new(self.node.start()), node: self.node }
     }
 
-    fn scrub(&self) {
+    pub(super) fn scrub(&self) {
         let mut scrub = Scrub::resume(Arc::clone(&self.dirs), 0);
         scrub.begin();
         while scrub.is_running() {
@@ -79,9 +79,9 @@ impl Replica {
     }
 
     /// Repairs all known damage as the node does, and returns whether that took a rebuild.
-    fn repair_from(&self, source: &Replica) -> Result<bool, RepairError> {
+    pub(super) fn repair_from(&self, source: &Replica) -> Result<bool, RepairError> {
         let (log, sources): (_, [&dyn Source; 1]) = (self.log(), [source]);
-        match log.damage().iter().try_for_each(|damage| log.repair(damage, &sources)) {
+        match log.damage().iter().try_for_each(|damage| log.repair(damage, &sources).map(drop)) {
             Err(RepairError::NeedsRebuild) => {
                 let mut rebuild = self.dirs.begin_rebuild(&log, &sources)?;
                 rebuild.mixes = true;
@@ -92,7 +92,7 @@ impl Replica {
         }
     }
 
-    fn set_aside(&self) -> Vec<PathBuf> {
+    pub(super) fn set_aside(&self) -> Vec<PathBuf> {
         fs::list(&self.node.dirs[0].path().join(format!("t-0.{}-stray/damaged", "0".repeat(32)))).unwrap_or_default()
     }
 }
@@ -117,7 +117,7 @@ impl Source for Replica {
     }
 }
 
-fn overwrite(path: &Path, position: usize, bytes: &[u8]) {
+pub(super) fn overwrite(path: &Path, position: usize, bytes: &[u8]) {
     let mut file = fs::open_for_writing(path).expect("opened");
     file.seek(SeekFrom::Start(position as u64)).and_then(|_| file.write_all(bytes)).expect("written");
 }
@@ -128,7 +128,7 @@ fn is_damage<T>(result: &Result<T, ReadError>) -> bool {
 
 /// Reads at every offset, in an order of its own. Each read must fail, or return the sound replica's
 /// batches but for their leader epochs, which nothing covers. Returns the offsets that failed.
-fn unreadable(log: &Log, sound: &Log, random: &mut Random) -> BTreeSet<i64> {
+pub(super) fn unreadable(log: &Log, sound: &Log, random: &mut Random) -> BTreeSet<i64> {
     let batches = |bytes: Vec<u8>| -> Vec<Vec<u8>> {
         Batches::new(&bytes).map_while(Result::ok).map(|batch| [&batch.bytes()[..12], &batch.bytes()[16..]].concat()).collect()
     };
@@ -361,7 +361,7 @@ fn take_damage_out(dir: &Path) {
     take_ranges_out(dir, 1);
 }
 
-fn take_ranges_out(dir: &Path, count: usize) {
+pub(super) fn take_ranges_out(dir: &Path, count: usize) {
     let check = || {
         let mut findings: Vec<Finding> = Vec::new();
         let mut report = |finding| findings.push(finding);
@@ -374,7 +374,7 @@ fn take_ranges_out(dir: &Path, count: usize) {
 }
 
 /// Returns a replica with transactions of one record, of which every third is aborted.
-fn transactional(compact: bool) -> Replica {
+pub(super) fn transactional(compact: bool) -> Replica {
     let replica = Replica::empty(compact);
     for n in 0..40 {
         produce(&replica.log(), &batch(7, n, true, &[(&format!("k{}", n % 9), Some(&n.to_string()))]));

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, Hosted, LogDirs, set_aside_name};
 use crate::protocol::batch::BatchHeader;
 use crate::storage::damage::{self, Spoils};
-use crate::storage::errors::{ReadError, StorageError};
+use crate::storage::errors::ReadError;
 use crate::storage::fs;
 use crate::storage::log::repair::{RepairError, Source, sound_batches};
 use crate::storage::log::{Log, LogOptions};
@@ -233,7 +233,7 @@ impl Rebuild<'_> {
         let installed = dirs.install_copy(topic_partition, &self.copy, start, current, knows_producers.then_some(current), make_room);
         if let (Err(error), true) = (&installed, has_made_room.get()) {
             // The log may be closed now. Only a start can go on from there.
-            dir.health.fail(&StorageError::new(&error.path, std::io::Error::other(error.reason.to_string())));
+            dir.health.fail(&error.to_fatal());
         }
         let log = installed?;
         if self.own_from.get().is_some() {

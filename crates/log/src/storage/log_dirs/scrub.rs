@@ -1,6 +1,8 @@
 //! The scrub of one log directory, which reads every batch from the disk to find damage before a reader
 //! does; see [`crate::storage::damage`]. Kafka has none.
 //!
+//! Invariant: a read that fails here never takes the directory offline.
+//!
 //! `scrub-checkpoint` lets a scrub outlast restarts. It is not synced, and Apache Kafka ignores it. If
 //! it cannot be read, a scrub is due.
 //!
@@ -103,24 +105,30 @@ impl Scrub {
         let within = self.within.take().filter(|(known, _)| known.as_ptr() == Arc::as_ptr(&segment));
         let (from, end) = (within.map_or(segment.start(), |(_, at)| at), segment.end());
         let is_listed = |log: &Arc<Log>| log.is_open() && log.all_segments().iter().any(|it| Arc::ptr_eq(it, &segment));
-        // A swap holds the writer lock until the list has changed.
-        if from.position == 0
-            && !fs::exists(segment.path())
-            && log.as_ref().is_some_and(|log| log.is_settled() && is_listed(log) && !fs::exists(segment.path()))
-        {
-            damage::announce(segment.path(), 0, format_args!("(the file is gone): its records last only while it stays open"));
-        }
-        let next = match segment.scrub(from, end.position.min(from.position + bytes)) {
-            Ok(next) => next,
-            Err(error) => {
-                // The files of a log that was moved or deleted meanwhile are gone, and nothing is wrong.
-                let is_current = |log: &Arc<_>| self.dirs.log(self.left.first()?).filter(|current| Arc::ptr_eq(current, log));
-                if log.as_ref().and_then(is_current).is_some_and(|log| log.is_open()) {
-                    self.dirs.dirs[self.dir].health.fail(&error);
-                }
-                end
+        // The files of a log that was moved or deleted meanwhile are gone, and nothing is wrong. A swap
+        // holds the writer lock until the list has changed.
+        let in_use = || log.as_ref().filter(|log| log.is_settled() && is_listed(log));
+        if from.position == 0 {
+            if !fs::exists(segment.path()) && in_use().is_some() && !fs::exists(segment.path()) {
+                damage::announce(segment.path(), 0, format_args!("(the file is gone): its records last only while it stays open"));
             }
-        };
+            log.iter().for_each(|log| log.retry_bad_blocks_of(&segment));
+        }
+        let scrubbed = segment.scrub(from, end.position.min(from.position + bytes)).and_then(|next| {
+            if next.position >= end.position {
+                segment.scrub_indexes()?;
+            }
+            Ok(next)
+        });
+        let next = scrubbed.unwrap_or_else(|error| {
+            // No client has asked for these bytes, so only a failing write takes the directory offline.
+            if let Some(log) = in_use() {
+                let position = if error.path == segment.path() { from.position } else { 0 };
+                damage::announce(&error.path, position, format_args!("or later ({}): the scrub skips the rest of this file", error.reason));
+                log.test_write();
+            }
+            end
+        });
         if (from.position + 1..end.position).contains(&next.position) {
             self.within = Some((Arc::downgrade(&segment), next));
         } else {

@@ -43,6 +43,7 @@ impl Segment {
         let file = self.file()?;
         self.refuse_old_messages(&file, size)?;
         self.damage.forget(&mut self.damage.list(), |_| true);
+        self.bad_blocks.forget(|_| true);
         let mut inner = self.inner();
         inner.offset_index.file.reset()?;
         inner.time_index.reset()?;
@@ -173,7 +174,7 @@ impl Segment {
     /// Returns whether the transaction index matches this segment and the other two indexes exist
     /// and are well-formed. If not, the caller rebuilds them.
     pub(in crate::storage) fn indexes_are_sane(&self) -> Result<bool, StorageError> {
-        Ok(self.offset_and_time_indexes_are_sane()? && self.txn_index_is_sane(&mut self.inner())?)
+        Ok(self.offset_and_time_indexes_are_sane()? && fs::empty_if_unreadable(|| self.txn_index_is_sane(&mut self.inner()))?)
     }
 
     pub(in crate::storage) fn offset_and_time_indexes_are_sane(&self) -> Result<bool, StorageError> {
@@ -189,7 +190,7 @@ impl Segment {
             && inner.offset_index.last()?.1 < self.size_bytes().max(1)
             && (time_index_size == 0 || inner.time_index.last()?.timestamp > 0 || time_index_size == 12);
         let is_emptied = self.size_bytes() == 0 && inner.time_index.last()?.timestamp > 0;
-        Ok(sane && !is_emptied)
+        Ok(sane && !is_emptied && !inner.has_unreadable_entries())
     }
 
     /// Returns whether the indexes have no entry at or beyond `end`. If so, it also looks for the

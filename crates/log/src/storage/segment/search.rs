@@ -84,7 +84,7 @@ impl Segment {
             } else {
                 let (file, entry) = (self.file()?, self.inner().offset_index.lookup(offset)?);
                 let indexed = if trusts_index && entry.1 > floor.position { self.headers_at(&file, entry, stop)? } else { None };
-                self.first_reaching(indexed.unwrap_or_else(|| Headers::new(&file, self.path(), floor.position, stop)), offset)?
+                self.first_reaching(indexed.unwrap_or_else(|| self.headers(&file, floor.position, stop)), offset)?
             };
             let until = match next {
                 Next::Batch(located) if is_surveyed || located.header.base_offset <= offset => return Ok(located.into()),
@@ -102,12 +102,12 @@ impl Segment {
     /// Returns the headers from an offset index entry up to byte `end`, or from the beginning of
     /// the segment if the entry does not point to a batch at or before its offset.
     pub(super) fn headers_from<'a>(&'a self, file: &'a File, entry: (i64, u64), end: u64) -> Result<Headers<'a>, StorageError> {
-        Ok(self.headers_at(file, entry, end)?.unwrap_or_else(|| Headers::new(file, self.path(), 0, end)))
+        Ok(self.headers_at(file, entry, end)?.unwrap_or_else(|| self.headers(file, 0, end)))
     }
 
     fn headers_at<'a>(&'a self, file: &'a File, (offset, position): (i64, u64), end: u64) -> Result<Option<Headers<'a>>, StorageError> {
         if position > 0 {
-            let mut headers = Headers::new(file, self.path(), position, end);
+            let mut headers = self.headers(file, position, end);
             let is_right = |header: &BatchHeader| header.base_offset >= self.base_offset && header.last_offset() <= offset;
             if matches!(headers.peek()?, Next::Batch(located) if is_right(&located.header)) {
                 return Ok(Some(headers));
@@ -130,6 +130,17 @@ impl Segment {
     /// Calls `visit` with every header from an index entry on that can be read. It is for callers
     /// that hold `inner` or load a torn log, and so cannot ask for a survey.
     fn visit_readable(&self, entry: (i64, u64), mut visit: impl FnMut(&BatchHeader)) -> Result<(), StorageError> {
+        self.visit_located(entry, |located| {
+            visit(&located.header);
+            Ok(())
+        })
+    }
+
+    pub(super) fn visit_located(
+        &self,
+        entry: (i64, u64),
+        mut visit: impl FnMut(&Located) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         let size = self.size_bytes();
         if size == 0 {
             return Ok(());
@@ -138,7 +149,7 @@ impl Segment {
         let mut headers = self.headers_from(&file, entry, size)?;
         loop {
             match headers.next()? {
-                Next::Batch(located) => visit(&located.header),
+                Next::Batch(located) => visit(&located)?,
                 Next::End => return Ok(()),
                 Next::Unreadable(position) => headers.go_on(|window, end| {
                     let (at, end) = (Boundary { position, ..self.start() }, Boundary { position: end, offset: i64::MAX });
@@ -368,7 +379,7 @@ impl Segment {
     ) -> Result<bool, StorageError> {
         const STEP_BYTES: u64 = 256 << 10;
         let (size, mut has_passed_damage, mut goes_on) = (self.size_bytes(), false, true);
-        let mut offset = match Headers::new(&*self.file()?, self.path(), from, size).next()? {
+        let mut offset = match self.headers(&*self.file()?, from, size).next()? {
             Next::Batch(first) => first.header.base_offset.max(self.base_offset),
             Next::End | Next::Unreadable(_) => self.base_offset,
         };

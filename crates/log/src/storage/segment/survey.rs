@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::Segment;
 use super::walk::{Boundary, Walk, resume};
-use crate::storage::damage::{Damage, Spoils};
+use crate::storage::damage::{self, Damage, Spoils};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::scan::Window;
@@ -86,7 +86,7 @@ impl Segment {
     /// after them, or where damage begins.
     pub(in crate::storage) fn verify(&self, from: Boundary, until: u64) -> Result<Boundary, StorageError> {
         let (file, end) = (self.file()?, self.end());
-        let mut window = Window::for_bytes(&file, self.path(), end.position, until.saturating_sub(from.position));
+        let mut window = self.window(&file, end.position, until.saturating_sub(from.position));
         let stop = self.damage_from(from.position).map_or(end, |damage| start_of(&damage));
         let mut walk = Walk::new(&mut window, from, stop);
         let fault = match walk.verify(until)? {
@@ -128,7 +128,11 @@ impl Segment {
         let verified = self.verify(from, until)?;
         if let Some(fault) = fault.filter(|fault| fault.at.position < verified.position) {
             let (path, position, problem) = (path.display(), fault.at.position, fault.problem);
-            tracing::warn!("{path} reads wrong from its disk at byte {position} ({problem}); writing it again from memory");
+            if fault.is_unreadable {
+                damage::announce(self.path(), position, format_args!("({problem}); writing it again from memory"));
+            } else {
+                tracing::warn!("{path} reads wrong from its disk at byte {position} ({problem}); writing it again from memory");
+            }
             self.write_again(position..verified.position)?;
         }
         Ok(self.damage_from(verified.position).filter(|damage| damage.bytes.start <= verified.position).map_or(verified, |it| end_of(&it)))
@@ -154,7 +158,7 @@ impl Segment {
             return Ok(());
         }
         let file = self.file()?;
-        let mut window = Window::for_bytes(&file, self.path(), end.position, 16 << 10);
+        let mut window = self.window(&file, end.position, 16 << 10);
         let floor = known.iter().rfind(|damage| damage.offsets.start <= offset).map_or(self.start(), end_of);
         let mut at = self.confirmed_boundary(&mut window, floor, offset, end)?;
         while at.position < until.min(end.position) {
@@ -262,7 +266,8 @@ impl Segment {
     pub(in crate::storage) fn has_lost_records(&self) -> Result<bool, StorageError> {
         let end = self.end();
         if end.position > 0 {
-            self.refuse_old_messages(&*self.file()?, end.position)?;
+            let file = self.file()?;
+            fs::empty_if_unreadable(|| self.refuse_old_messages(&file, end.position))?;
         }
         self.survey(self.base_offset, u64::MAX)?;
         let (indexed_offset, _) = self.inner().offset_index.last()?;

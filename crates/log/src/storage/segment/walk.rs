@@ -27,6 +27,7 @@ pub(in crate::storage) struct Boundary {
 pub(super) struct Fault {
     pub(super) at: Boundary,
     pub(super) problem: String,
+    pub(super) is_unreadable: bool,
 }
 
 pub(super) struct Walk<'w, 'f> {
@@ -47,8 +48,15 @@ impl<'w, 'f> Walk<'w, 'f> {
 
     /// Passes one batch, and verifies its checksum if it does not reach beyond byte `verified_to`.
     pub(super) fn step(&mut self, verified_to: u64) -> Result<Result<BatchHeader, Fault>, StorageError> {
+        match self.step_readable(verified_to) {
+            Err(error) if error.is_unreadable() => Ok(Err(Fault { at: self.at, problem: error.reason.to_string(), is_unreadable: true })),
+            stepped => stepped,
+        }
+    }
+
+    fn step_readable(&mut self, verified_to: u64) -> Result<Result<BatchHeader, Fault>, StorageError> {
         let at = self.at;
-        let fault = |at, problem: &str| Ok(Err(Fault { at, problem: problem.to_owned() }));
+        let fault = |at, problem: &str| Ok(Err(Fault { at, problem: problem.to_owned(), is_unreadable: false }));
         let bytes = self.window.bytes(at.position, BATCH_OVERHEAD)?;
         let header = match BatchHeader::parse(bytes) {
             Ok(header) => header,
@@ -126,9 +134,10 @@ pub(super) fn resume(
     };
     let mut position = at.position + 1;
     while position + BATCH_OVERHEAD as u64 <= end.position {
-        let bytes = window.bytes(position, PIECE_BYTES)?;
+        let (bytes, bad) = window.readable_bytes(position, PIECE_BYTES)?;
         if bytes.len() < BATCH_OVERHEAD {
-            break;
+            position = bad.map_or(end.position, |bad| bad.end);
+            continue;
         }
         let mut headers = bytes.windows(BATCH_OVERHEAD).zip(position..end.position);
         let Some(candidate) = headers.find_map(|(bytes, position)| Some(Boundary { position, offset: may_begin(bytes)? })) else {

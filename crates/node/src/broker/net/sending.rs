@@ -181,8 +181,16 @@ fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<(
     let _call = Call::reading(&slice.file);
     slice.file.read_exact_at(bytes, position).map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => too_short(),
-        _ => error,
+        _ => read_failed(error),
     })
+}
+
+/// Passes an error on. After an I/O error the reader's next fetch is verified, which finds a bad block.
+fn read_failed(error: io::Error) -> io::Error {
+    if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) {
+        ottla_log::internal::damage::distrust_fresh_bytes();
+    }
+    error
 }
 
 /// Returns the error for a file that is too short. The frame's length already includes the region,
@@ -210,7 +218,7 @@ fn send_file(stream: &TcpStream, slice: &FileSlice, mut position: u64, len: usiz
     let _call = Call::reading(&slice.file);
     match rustix::fs::sendfile(stream, &slice.file, Some(&mut position), len) {
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Err(io::ErrorKind::Unsupported.into()),
-        result => Ok(result?),
+        result => result.map_err(|errno| read_failed(errno.into())),
     }
 }
 

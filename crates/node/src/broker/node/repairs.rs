@@ -84,11 +84,13 @@ async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartiti
     let (mut failures, mut failing_since, mut hand_over_at) = (0, None, Instant::now() + HAND_OVER_AFTER);
     loop {
         let may_mix = failing_since.is_some_and(|since: Instant| since.elapsed() >= MIX_AFTER);
+        // A read of a bad sector can hold up its disk for seconds, so these retries become ever rarer.
+        let retries_reads = failures == 0 || u32::is_power_of_two(failures);
         let mut attempt = std::pin::pin!(async {
             // Repairs on a disk that hangs may keep all turns.
             let _turn = unless_stalled(is_any_stalled, turns.acquire()).await;
             let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
-            spawn_blocking(move || repair(&broker, &topic_partition, may_mix)).await
+            spawn_blocking(move || repair(&broker, &topic_partition, may_mix, retries_reads)).await
         });
         let outcome = match timeout(HAND_OVER_AFTER, &mut attempt).await {
             Ok(outcome) => outcome,
@@ -152,8 +154,11 @@ fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
 }
 
 /// Tries to repair all damage of a log. Returns false if it has none. Blocks.
-fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool) -> Result<bool, Failure> {
+fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retries_reads: bool) -> Result<bool, Failure> {
     let log = broker.replicas.log_dirs().log(topic_partition);
+    if let Some(log) = log.as_ref().filter(|_| retries_reads) {
+        log.retry_bad_blocks();
+    }
     let damage = log.as_ref().map(|log| log.damage()).unwrap_or_default();
     broker.replicas.host().repairs.note(topic_partition, !damage.is_empty());
     let (Some(log), Some(last)) = (log, damage.last()) else { return Ok(false) };
@@ -175,8 +180,8 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool) -> R
     let mut failed = None;
     for damage in &damage {
         // A replica that has compacted otherwise does not fit, and the next may.
-        match with_each_first(&sources, |sources| log.repair(damage, sources)) {
-            Ok(()) => note_repaired(broker, topic_partition, std::slice::from_ref(damage)),
+        match with_each_first(&sources, |sources| log.repair(damage, sources).map(|it| note_repaired(broker, topic_partition, &it))) {
+            Ok(()) => {}
             Err(error) if failed.is_none() || matches!(error, RepairError::NeedsRebuild) => failed = Some(error),
             Err(_) => {}
         }

@@ -85,12 +85,18 @@ impl SnapshotFiles {
         self.damaged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether a snapshot's bytes are not as they were written. The feed then writes another.
+    /// Returns whether a snapshot's bytes are corrupt or unreadable. The feed then writes another.
     pub(super) fn is_damaged(&self, id: SnapshotId) -> bool {
         if *self.damaged() == Some(id) {
             return true;
         }
-        let is_damaged = matches!(self.read(id), Err(SnapshotFileError::Malformed { .. }));
+        let is_damaged = match self.read(id) {
+            Err(SnapshotFileError::Storage(error)) if error.is_unreadable() => {
+                damage::announce(&error.path, 0, format_args!("or later ({})", error.reason));
+                true
+            }
+            read => matches!(read, Err(SnapshotFileError::Malformed { .. })),
+        };
         if is_damaged {
             let mut damaged = self.damaged();
             *damaged = Some(id).max(*damaged);

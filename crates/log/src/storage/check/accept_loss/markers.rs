@@ -92,7 +92,7 @@ fn facts(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, Fa
     for path in fs::list(dir)? {
         let Some(offset) = ProducerState::snapshot_offset(&path) else { continue };
         // A start passes over a damaged snapshot too.
-        let Ok(producers) = snapshot_producers(&fs::read(&path)?) else { continue };
+        let Ok(producers) = snapshot_producers(&fs::empty_if_unreadable(|| fs::read(&path))?) else { continue };
         let mut open = BTreeSet::new();
         for (first_offset, it) in producers.iter().filter_map(|it| Some((it.current_txn_first_offset?, it))) {
             facts.extend([(first_offset, Fact::Begins(it.producer_id)), (offset - 1, Fact::IsOpen(it.producer_id, it.producer_epoch))]);

@@ -1,0 +1,361 @@
+//! Tests of blocks that the disk cannot read: they are damage of one file, and the directory stays online.
+
+use std::io::ErrorKind;
+
+use bytes::Bytes;
+
+use super::damage_tests::{Replica, overwrite, take_ranges_out, transactional, unreadable};
+use super::tests::tp;
+use super::*;
+use crate::internal::{RepairError, Scrub, Source};
+use crate::protocol::batch::Batches;
+use crate::storage::check::{self, Checker, Finding, Repair};
+use crate::storage::cleaner::tests::{clean_within, committed};
+use crate::storage::fs::faults::{self, BadSector};
+use crate::storage::log::tests::{START_MS, plain_batch, produce, records_from};
+use crate::storage::log::{AppendOrigin, FetchIsolation};
+
+const BLOCK: u64 = 4096;
+const BATCHES: i64 = 150;
+
+fn append(replica: &Replica, n: i64, value: &str) {
+    produce(&replica.log(), &plain_batch(START_MS + n, &[value]));
+}
+
+/// Returns a replica with three segments of 13 blocks. The values are zeroes, so that a reader that took
+/// a bad block for zeroes would find the checksum right.
+fn filled() -> Replica {
+    let replica = Replica::empty(false);
+    replica.log().update_config(Arc::new(LogConfig { index_interval_bytes: 100, ..LogConfig::default() }));
+    replica.log().truncate_fully_and_start_at(0).expect("begun with that config");
+    for n in 0..BATCHES {
+        if n > 0 && n % 50 == 0 {
+            replica.log().roll().expect("rolled");
+        }
+        append(&replica, n, &"\0".repeat(if n % 50 == 25 { 9000 } else { 800 }));
+    }
+    replica
+}
+
+fn is_online(replica: &Replica) -> bool {
+    replica.dirs.directories().iter().all(|dir| dir.online)
+}
+
+fn failing_offsets(replica: &Replica, sound: &Replica) -> BTreeSet<i64> {
+    unreadable(&replica.log(), &sound.log(), &mut Random::new(0))
+}
+
+fn damaged_offsets(replica: &Replica) -> BTreeSet<i64> {
+    replica.log().damage().into_iter().flat_map(|damage| damage.offsets).collect()
+}
+
+/// Returns the offsets of the batches that have a byte in these blocks of a segment.
+fn offsets_in(sound: &Replica, segment: usize, blocks: &[u64]) -> BTreeSet<i64> {
+    let segment = sound.log().all_segments().swap_remove(segment);
+    let is_hit = |offset: &i64| {
+        let batch = segment.translate_offset(*offset, segment.size_bytes()).expect("read").expect("there");
+        blocks.iter().any(|block| (batch.position / BLOCK..=(batch.position + batch.size_bytes as u64 - 1) / BLOCK).contains(block))
+    };
+    (segment.base_offset()..segment.end().offset).filter(is_hit).collect()
+}
+
+fn bad_blocks(path: &Path, blocks: &[u64]) -> Vec<BadSector> {
+    blocks.iter().map(|block| BadSector::new(path, block * BLOCK)).collect()
+}
+
+fn last_block(replica: &Replica, segment: usize) -> u64 {
+    (replica.log().all_segments()[segment].size_bytes() - 1) / BLOCK
+}
+
+fn kill(replica: Replica) -> Replica {
+    let Replica { dirs, node } = replica;
+    drop(dirs);
+    Replica { dirs: Arc::new(node.start()), node }
+}
+
+fn findings(dir: &Path) -> (check::CheckedLog, Vec<Finding>) {
+    let mut findings = Vec::new();
+    let mut report = |finding| findings.push(finding);
+    let mut checker = Checker::new(&mut report, &|_| {});
+    checker.check_dir(dir.parent().expect("a log directory")).expect("checked");
+    (checker.logs.remove(0), findings)
+}
+
+#[test]
+fn bad_blocks_cost_only_their_batches_and_another_replica_repairs_them() {
+    let sound = filled();
+    let last = last_block(&sound, 1);
+    // Block 6 lies within one value. Segment 2 is the active one.
+    let places: [(usize, &[u64]); 7] =
+        [(0, &[0]), (1, &[6]), (1, &[last]), (1, &[1, 2, 3, 9]), (2, &[0]), (2, &[3, 9]), (2, &[last - 1, last])];
+    for (segment, blocks) in places {
+        for finder in ["the scrub", "a consumer", "a start"] {
+            let case = format!("{finder} and blocks {blocks:?} of segment {segment}");
+            let mut replica = filled().restart(|_| {});
+            let _bad = bad_blocks(&replica.segment(segment), blocks);
+            match finder {
+                "the scrub" => replica.scrub(),
+                "a start" => replica = replica.restart(|_| {}),
+                _ => {}
+            }
+            let expected = offsets_in(&sound, segment, blocks);
+            assert!(finder != "the scrub" || damaged_offsets(&replica) == expected, "{case}: {:?}", replica.log().damage());
+            assert_eq!(failing_offsets(&replica, &sound), expected, "{case}");
+            assert!(!replica.repair_from(&sound).expect("repaired"), "{case}: the rest of the log is not copied");
+            assert!(is_online(&replica) && !replica.log().has_damage() && replica.content() == sound.content(), "{case}");
+            assert!(failing_offsets(&replica, &sound).is_empty() && !replica.set_aside().is_empty(), "{case}");
+            append(&replica, BATCHES, "later");
+            assert_eq!(replica.restart(|dir| assert_eq!(findings(dir).1, [], "{case}")).log().log_end_offset(), BATCHES + 1);
+        }
+    }
+}
+
+#[test]
+fn a_response_never_ends_inside_a_bad_block() {
+    let replica = filled();
+    let _bad = BadSector::new(&replica.segment(0), 6 * BLOCK);
+    let read = replica.log().read(0, 6 * BLOCK as usize + 100, true, FetchIsolation::HighWatermark).expect("read");
+    assert_eq!(Some(read.records.len() as u64), replica.log().all_segments()[0].position_of(25).expect("read"));
+}
+
+#[test]
+fn a_scrub_passes_bad_blocks_and_records_its_end() {
+    let replica = filled();
+    let _bad = [0, 2].map(|segment| BadSector::new(&replica.segment(segment), BLOCK));
+    let mut scrub = Scrub::resume(Arc::clone(&replica.dirs), 0);
+    scrub.begin();
+    let mut bytes = 0;
+    while scrub.is_running() {
+        bytes += scrub.step(10_000);
+    }
+    scrub.checkpoint();
+    assert_eq!((bytes, replica.log().damage().len()), (replica.log().size_bytes(), 2));
+    drop(scrub);
+    replica.node.clock.advance(5);
+    let replica = replica.restart(|_| {});
+    let scrub = Scrub::resume(Arc::clone(&replica.dirs), 0);
+    assert!(is_online(&replica) && !scrub.is_running() && scrub.age_ms() == 5);
+}
+
+#[test]
+fn a_log_without_a_sound_replica_keeps_all_that_is_readable_through_restarts() {
+    let sound = filled();
+    for segment in [1, 2] {
+        let (mut replica, twin) = (filled(), filled());
+        let (path, before) = (replica.segment(segment), sound.content());
+        let bad = [&replica, &twin].map(|it| BadSector::new(&it.segment(segment), 3 * BLOCK));
+        for is_clean in [true, false] {
+            replica.scrub();
+            replica.log().retry_bad_blocks();
+            assert!(matches!(replica.repair_from(&twin), Err(RepairError::NoSource(_))));
+            append(&replica, BATCHES, "later");
+            assert_ne!(replica.log().segment_paths().last(), Some(&path), "appends leave a file with a bad block");
+            replica.log().flush().expect("flushed");
+            replica.dirs.checkpoint_offsets();
+            replica = if is_clean { replica.restart(|_| {}) } else { kill(replica) };
+            assert_eq!(failing_offsets(&replica, &sound), offsets_in(&sound, segment, &[3]));
+        }
+        drop(bad);
+        assert!(is_online(&replica) && replica.content().starts_with(&before));
+    }
+}
+
+#[test]
+fn replicas_with_different_bad_blocks_repair_each_other() {
+    let (sound, first, second) = (filled(), filled(), filled());
+    let _bad = (bad_blocks(&first.segment(1), &[1, 9]), bad_blocks(&second.segment(1), &[3]));
+    overwrite(&first.segment(1), 11 * BLOCK as usize, b"corrupt too");
+    for (replica, source) in [(&first, &second), (&second, &first)] {
+        // This finds only the first damage.
+        replica.log().read_verified(50, 5 * BLOCK as usize).expect("read");
+        assert!(!replica.repair_from(source).expect("repaired") && replica.content() == sound.content());
+    }
+}
+
+#[test]
+fn a_log_that_is_compacted_otherwise_than_its_source_is_copied_despite_a_bad_block() {
+    let [replica, source] = [true; 2].map(transactional);
+    clean_within(&source.log(), &source.node.clock, 1 << 20).expect("compacted");
+    let _bad = BadSector::new(&replica.segment(0), 0);
+    let replica = replica.restart(|_| {});
+    replica.log().update_config(source.log().config());
+    replica.scrub();
+    assert!(replica.repair_from(&source).expect("repaired"));
+    assert_eq!(committed(&replica.log(), 1000), committed(&source.log(), 1000));
+}
+
+#[test]
+fn a_transient_error_leaves_no_damage() {
+    let sound = filled();
+    for reads in 1..=6 {
+        for is_scrub in [true, false] {
+            let replica = filled();
+            let bad = BadSector::failing(&replica.segment(1), 3 * BLOCK, reads);
+            if is_scrub {
+                replica.scrub();
+            }
+            assert!(failing_offsets(&replica, &sound).is_subset(&offsets_in(&sound, 1, &[3])));
+            assert!(reads > 1 || !replica.log().has_damage(), "a single error is retried at once");
+            drop(bad);
+            if is_scrub {
+                replica.scrub()
+            } else {
+                replica.log().retry_bad_blocks()
+            }
+            assert!(is_online(&replica) && !replica.log().has_damage() && failing_offsets(&replica, &sound).is_empty(), "{reads}");
+            assert!(replica.content() == sound.content() && replica.set_aside().is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_block_that_is_readable_again_but_corrupt_stays_damaged() {
+    let replica = filled();
+    let bad = BadSector::new(&replica.segment(1), 6 * BLOCK);
+    replica.scrub();
+    overwrite(&replica.segment(1), 6 * BLOCK as usize, b"corrupt");
+    drop(bad);
+    replica.log().retry_bad_blocks();
+    assert_eq!(damaged_offsets(&replica), [75].into());
+}
+
+#[test]
+fn a_disk_that_fails_writes_too_goes_offline() {
+    type Finder = fn(&Replica);
+    let finders: [Finder; 3] = [
+        Replica::scrub,
+        |replica| replica.log().retry_bad_blocks(),
+        |replica| drop(replica.log().append_as_leader(&plain_batch(START_MS, &["a"]), 0, AppendOrigin::Client)),
+    ];
+    for find in finders {
+        let replica = filled();
+        let _bad = BadSector::new(&replica.segment(0), 0);
+        assert!(replica.log().read_verified(0, 100).is_err() && is_online(&replica));
+        faults::fail_with(0, ErrorKind::Other);
+        find(&replica);
+        faults::clear();
+        assert!(!is_online(&replica));
+    }
+}
+
+#[test]
+fn a_repair_that_fails_at_any_step_loses_nothing() {
+    let sound = filled();
+    for operations in (0..).step_by(3) {
+        let replica = filled();
+        let bad = BadSector::new(&replica.segment(1), 3 * BLOCK);
+        replica.scrub();
+        replica.log().flush().expect("flushed");
+        replica.dirs.checkpoint_offsets();
+        let source = Fetched(sound.log().read_verified(50, 1 << 20).expect("read"));
+        faults::fail_with(operations, ErrorKind::Other);
+        let repaired = replica.log().repair(&replica.log().damage()[0], &[&source]);
+        faults::clear();
+        drop(bad);
+        let replica = kill(replica);
+        assert!(replica.content() == sound.content(), "{operations}");
+        assert!(!fs::list(&replica.log().dir()).expect("listed").iter().any(|path| path.to_string_lossy().contains(".repair")));
+        if repaired.is_ok() {
+            break;
+        }
+    }
+}
+
+/// A source in memory, which faults of the disk do not reach.
+struct Fetched(Bytes);
+
+impl std::fmt::Display for Fetched {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the other replica")
+    }
+}
+
+impl Source for Fetched {
+    fn read(&self, offset: i64) -> Result<Bytes, String> {
+        let before = Batches::new(&self.0).flatten().take_while(|batch| batch.header().last_offset() < offset);
+        Ok(self.0.slice(before.map(|batch| batch.bytes().len()).sum::<usize>()..))
+    }
+
+    fn is_in_sync(&self) -> bool {
+        true
+    }
+
+    fn is_damaged(&self) -> bool {
+        false
+    }
+}
+
+#[test]
+fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
+    const RECORDS: i64 = 1400;
+    for (suffix, block) in [("index", 0), ("index", 1), ("index", 2), ("timeindex", 0), ("timeindex", 2), ("timeindex", 4)] {
+        let replica = Replica::empty(false);
+        replica.log().update_config(Arc::new(LogConfig { index_interval_bytes: 1, ..LogConfig::default() }));
+        replica.log().truncate_fully_and_start_at(0).expect("begun with that config");
+        (0..RECORDS).for_each(|n| append(&replica, n, "value"));
+        replica.log().roll().expect("rolled");
+        let (path, mut replica) = (replica.segment(0).with_extension(suffix), replica.restart(|_| {}));
+        let _bad = BadSector::new(&path, block * BLOCK);
+        assert!(fs::read(&path).is_err() && fs::size(&path).expect("read") > Some(block * BLOCK));
+        let lookups = |replica: &Replica| {
+            for n in (0..RECORDS).step_by(97).chain([RECORDS - 1]) {
+                let batch = replica.log().read_verified(n, 1).expect("read");
+                assert_eq!(batch[..8], n.to_be_bytes(), "{suffix} {block}");
+                assert_eq!(replica.log().offset_for_timestamp(START_MS + n).expect("read").map(|found| found.offset), Some(n));
+            }
+        };
+        lookups(&replica);
+        replica = replica.restart(|dir| {
+            let found = findings(dir).1;
+            assert!(matches!(&found[..], [Finding { path: of, repair: Repair::Lossless(_), .. }] if *of == path), "{found:?}");
+        });
+        lookups(&replica);
+        replica.scrub();
+        assert!(is_online(&replica) && !replica.log().has_damage() && fs::read(&path).is_ok(), "{suffix} {block}");
+        lookups(&replica);
+        replica.restart(|dir| assert_eq!(findings(dir).1, []));
+    }
+}
+
+#[test]
+fn a_start_rebuilds_the_other_files_of_a_log_that_it_cannot_read() {
+    for suffix in [".txnindex", ".snapshot", "transaction-index-checkpoint"] {
+        let replica = transactional(false);
+        let before = committed(&replica.log(), 1000);
+        let replica = replica.restart(|_| {});
+        let files = fs::list(&replica.log().dir()).expect("listed");
+        let bad: Vec<_> = files.iter().filter(|path| path.to_string_lossy().ends_with(suffix)).map(|it| BadSector::new(it, 0)).collect();
+        replica.scrub();
+        assert!(!bad.is_empty() && is_online(&replica), "{suffix}");
+        assert_eq!(committed(&replica.restart(|dir| drop(findings(dir))).log(), 1000), before, "{suffix}");
+    }
+}
+
+#[test]
+fn a_follower_can_truncate_committed_records_with_a_bad_block() {
+    let replica = filled();
+    let _bad = BadSector::new(&replica.segment(2), 9 * BLOCK);
+    assert!(replica.log().truncate_keeping_committed(110).expect("cut") && is_online(&replica));
+    (110..BATCHES).for_each(|n| append(&replica, n, &"x".repeat(1000)));
+    replica.scrub();
+    assert!(!replica.log().has_damage());
+}
+
+#[test]
+fn the_check_names_a_bad_block_and_its_loss_can_be_accepted() {
+    let sound = filled();
+    for (segment, block) in [(1, 3), (2, 3), (2, last_block(&sound, 2))] {
+        let replica = filled();
+        let path = replica.segment(segment);
+        let _bad = BadSector::new(&path, block * BLOCK);
+        let replica = replica.restart(|dir| {
+            let (log, found) = findings(dir);
+            let named: Vec<_> = found.iter().map(|it| (&it.path, it.position, &it.repair)).collect();
+            assert_eq!((named, log.repairable), (vec![(&path, Some(block * BLOCK), &Repair::None)], 0));
+            take_ranges_out(dir, 1);
+        });
+        let (lost, records) = (offsets_in(&sound, segment, &[block]), records_from(&replica.log(), 0, 9999, FetchIsolation::LogEnd));
+        assert!(records.iter().map(|record| record.offset).eq((0..BATCHES).filter(|offset| !lost.contains(offset))));
+        assert_eq!(replica.dirs.log(&tp(0)).map(|log| log.log_end_offset()), Some(BATCHES));
+    }
+}

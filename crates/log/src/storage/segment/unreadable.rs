@@ -1,0 +1,100 @@
+//! Handles the blocks of a segment's files that the disk cannot read; see [`crate::storage::bad_blocks`].
+//! In the `.log` file they are damage. An offset or time index does without them until it is rebuilt.
+
+use std::fs::File;
+use std::ops::Range;
+use std::path::Path;
+
+use super::{Boundary, Inner, Segment};
+use crate::storage::bad_blocks::overlap;
+use crate::storage::damage::{Damage, Spoils};
+use crate::storage::errors::StorageError;
+use crate::storage::fs;
+use crate::storage::scan::Window;
+
+impl Inner {
+    pub(super) fn has_unreadable_entries(&self) -> bool {
+        self.offset_index.file.has_bad_blocks() || self.time_index.file.has_bad_blocks()
+    }
+}
+
+impl Segment {
+    pub(in crate::storage) fn has_bad_blocks(&self) -> bool {
+        !self.bad_blocks.is_empty()
+    }
+
+    /// Looks for a bad block in the part of a batch from `from` up to byte `until`. A response may end
+    /// with such a part, which no checksum is compared with, and could then not be sent.
+    pub(in crate::storage) fn verify_readable(&self, from: Boundary, until: u64) -> Result<(), StorageError> {
+        if from.position >= until {
+            return Ok(());
+        }
+        let read = self.window(&*self.file()?, until, until - from.position).visit(from.position..until, |_, _| Ok(()));
+        match read {
+            Err(error) if error.is_unreadable() => self.survey(from.offset, from.position + 1),
+            read => read,
+        }
+    }
+
+    /// Reads the bad blocks again, and forgets those that are readable now, with their damage. Returns
+    /// whether there were any.
+    pub(in crate::storage) fn retry_bad_blocks(&self) -> Result<bool, StorageError> {
+        let (file, size) = (self.file()?, self.size_bytes());
+        let mut readable = self.bad_blocks.all();
+        readable.retain(|bad| Window::for_bytes(&file, self.path(), size, 0).visit(bad.start..bad.end.min(size), |_, _| Ok(())).is_ok());
+        let is_gone = |damage: &Damage| damage.spoils == Spoils::Nothing && readable.iter().any(|it| overlap(it, &damage.bytes));
+        let mut known = self.damage.list();
+        let gone: Vec<Damage> = known.iter().filter(|damage| is_gone(damage)).cloned().collect();
+        self.bad_blocks.forget(|bad| readable.contains(bad));
+        self.damage.forget(&mut known, is_gone);
+        drop(known);
+        for Range { start, .. } in &readable {
+            tracing::warn!("{} can be read again at byte {start}", self.path().display());
+        }
+        // What can be read need not be right.
+        gone.iter().try_for_each(|damage| self.survey(damage.offsets.start, damage.bytes.end))?;
+        Ok(!readable.is_empty())
+    }
+
+    /// Copies `bytes` of the `.log` file to the same positions in `target`, whose name is `path`.
+    pub(in crate::storage) fn copy_to(&self, bytes: Range<u64>, target: &File, path: &Path) -> Result<(), StorageError> {
+        self.window(&*self.file()?, bytes.end, u64::MAX).visit(bytes, |piece, position| fs::write_at(target, path, piece, position))
+    }
+
+    /// Replaces the `.log` file by the one at `path`, which has all its batches at the same positions, is
+    /// synced, and has no padding. The caller holds the writer lock, and syncs the directory.
+    pub(in crate::storage) fn replace_file(&self, path: &Path) -> Result<(), StorageError> {
+        let mut known = self.damage.list();
+        fs::rename_unsynced(path, self.path())?;
+        self.file.close();
+        self.padding.is_gone();
+        self.bad_blocks.forget(|_| true);
+        self.damage.forget(&mut known, |_| true);
+        Ok(())
+    }
+
+    /// Reads the index files, and rebuilds the offset and time indexes if one has a bad block. That
+    /// waits until the batches have no damage. Fails if the transaction index is unreadable.
+    pub(in crate::storage) fn scrub_indexes(&self) -> Result<(), StorageError> {
+        let mut inner = self.inner();
+        inner.offset_index.file.find_bad_blocks()?;
+        inner.time_index.file.find_bad_blocks()?;
+        if inner.has_unreadable_entries() && !self.is_damaged() {
+            let known_max = inner.max_timestamp.take();
+            self.rebuild_indexes(&mut inner).inspect_err(|_| inner.max_timestamp = known_max)?;
+            tracing::warn!("rebuilt the offset and time indexes of {}", self.path().display());
+        }
+        fs::with_retry(|| inner.txn_index.file.bytes()).map(drop)
+    }
+
+    fn rebuild_indexes(&self, inner: &mut Inner) -> Result<(), StorageError> {
+        inner.offset_index.file.reset()?;
+        inner.time_index.reset()?;
+        inner.bytes_since_last_index_entry = 0;
+        self.visit_located((self.base_offset, 0), |batch| inner.note_batch(&batch.header, batch.position, self.index_interval_bytes))?;
+        let max_timestamp = inner.max_timestamp()?;
+        inner.time_index.maybe_append(max_timestamp)?;
+        inner.offset_index.file.flush()?;
+        inner.time_index.file.flush()
+    }
+}
