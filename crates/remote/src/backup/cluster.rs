@@ -13,9 +13,13 @@ use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::format::stored;
 use super::logs;
+use super::retention::Configs;
 use super::store::{BackupError, Result, Store, current, failed, last_number, next_number};
 use crate::RemoteError;
 use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
+
+/// Stands for the restore among the brokers that have stored positions.
+pub(super) const NO_BROKER: i32 = -1;
 
 /// Returns whether a topic only describes the bucket, so that a restored cluster makes it again.
 pub fn is_bookkeeping(topic: &str) -> bool {
@@ -135,6 +139,12 @@ pub(super) fn values(records: &[VersionedRecord]) -> Result<Vec<Bytes>> {
     records.iter().map(|record| record.to_value().map_err(failed)).collect()
 }
 
+pub(super) fn config_record(resource: &ConfigResource, name: &str, value: &str) -> VersionedRecord {
+    let (resource_type, resource_name) = (resource.type_.code(), resource.name.clone());
+    let (name, value) = (name.to_owned(), Some(value.to_owned()));
+    VersionedRecord::new(ConfigRecord { resource_type, resource_name, name, value, ..Default::default() }, 0)
+}
+
 pub(super) fn topic_configs(image: &MetadataImage, topic: &str) -> Vec<(String, String)> {
     image.configs.resource(&ConfigResource::topic(topic)).map(|configs| BTreeMap::clone(configs).into_iter().collect()).unwrap_or_default()
 }
@@ -195,12 +205,14 @@ pub struct Positions {
     pub(super) present: Vec<Position>,
     /// Those that it has lost, and when. The restore of a deleted topic needs them.
     pub(super) gone: Vec<(i64, Position)>,
+    /// The retention settings in its properties. Earlier releases have stored none.
+    pub(super) configs: Configs,
 }
-stored!(Positions: time_ms, present, gone);
+stored!(Positions: time_ms, present, gone; 0 => configs);
 
 impl Positions {
-    pub fn new(present: Vec<Position>, time_ms: i64) -> Positions {
-        Positions { time_ms, present, gone: Vec::new() }
+    pub fn new(present: Vec<Position>, configs: Configs, time_ms: i64) -> Positions {
+        Positions { time_ms, present, gone: Vec::new(), configs }
     }
 
     pub async fn save(mut self, store: &Store, cluster_id: &str, broker_id: i32, grace_ms: i64) -> Result<()> {
@@ -223,6 +235,8 @@ pub struct Backup {
     pub metadata: Metadata,
     /// By topic id and partition, each with its time.
     pub(super) positions: BTreeMap<(Uuid, i32), (i64, Position)>,
+    /// By broker: the retention settings in its properties.
+    pub(super) configs: BTreeMap<i32, Configs>,
     /// Whether all brokers have stopped cleanly, so that the positions of existing topics are the last.
     pub(super) is_final: bool,
     pub warnings: Vec<String>,
@@ -239,7 +253,8 @@ impl Backup {
         let Some(metadata) = store.newest(&versions).await?.or_fail(&mut warnings)? else {
             return Err(failed(format!("{} has no backup of the cluster {cluster_id}; {}", store.storage.bucket(), advice(store).await?)));
         };
-        let mut backup = Backup { cluster_id: cluster_id.to_owned(), metadata, positions: BTreeMap::new(), is_final: false, warnings };
+        let (positions, configs) = (BTreeMap::new(), BTreeMap::new());
+        let mut backup = Backup { cluster_id: cluster_id.to_owned(), metadata, positions, configs, is_final: false, warnings };
         let mut by_broker: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in store.list(&format!("clusters/{cluster_id}/positions/")).await? {
             by_broker.entry(name.rsplit('/').nth(1).unwrap_or_default().to_owned()).or_default().push(name);
@@ -252,6 +267,7 @@ impl Backup {
                 Ok(_) | Err(BackupError::Remote(RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => {}
                 Err(error) => return Err(error),
             }
+            backup.configs.extend(broker.parse().ok().map(|id| (id, positions.configs.clone())));
             backup.merge(positions);
         }
         backup.is_final = !stopped.is_empty() && backup.warnings.is_empty() && brokers_of(&backup.metadata.image()?).is_subset(&stopped);

@@ -3,7 +3,7 @@
 //! | Below `ottla/backup/` | Holds | Written by |
 //! |---|---|---|
 //! | `clusters/ID/metadata/OFFSET` | The metadata, and the topics that were deleted lately | The first broker that sees a change |
-//! | `clusters/ID/positions/BROKER/NUMBER` | Where that broker's replicas start and end | That broker |
+//! | `clusters/ID/positions/BROKER/NUMBER` | Where that broker's replicas start and end, and its retention settings | That broker |
 //! | `clusters/ID/stopped/BROKER` | That its last positions are those of a clean stop | That broker |
 //! | `logs/TOPICID/PARTITION/` | The committed batches of a compacted partition | Its leader |
 //! | `clusters/ID/plan` | The state with which a restored cluster begins | `ottla restore` |
@@ -21,6 +21,7 @@ pub mod logs;
 pub mod partition;
 pub mod plan;
 pub mod replicas;
+pub mod retention;
 pub mod sources;
 mod store;
 pub mod topic;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use ottla_log::metadata::features::{LATEST_METADATA_VERSION, MetadataVersion};
 use ottla_log::metadata::image::{
-    BrokerRegistration, ConfigResourceType, LeaderRecoveryState, MetadataImage, NO_LEADER, PartitionRegistration, directory,
+    BrokerRegistration, ConfigResource, ConfigResourceType, LeaderRecoveryState, MetadataImage, NO_LEADER, PartitionRegistration, directory,
 };
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::snapshot;
@@ -20,13 +20,15 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name::{self, TRANSACTION_STATE};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::messages::ConfigRecord;
 
-use super::cluster::{self, Backup, Metadata, Position, Positions, brokers_of, is_bookkeeping, target_replicas, topic_configs};
+use super::cluster::{
+    self, Backup, Metadata, NO_BROKER, Position, Positions, brokers_of, config_record, is_bookkeeping, target_replicas, topic_configs,
+};
 use super::format::stored;
 use super::groups;
 use super::logs::Index;
 use super::partition::{self, Reading, RestoredPartition, Wanted};
+use super::retention::{self, Configs, Retention};
 use super::sources::{self, Connector};
 use super::store::{Result, Store, current, failed, last_number, side_by_side};
 use super::torn::{self, Torn};
@@ -42,8 +44,6 @@ pub(super) const BROKER_EPOCH: i64 = 1;
 const PRODUCER_ID_STEP: i64 = 1 << 40;
 const PLAINTEXT: i16 = 0;
 const WAS_SECURED: &str = "the old cluster had TLS or logins; without --secure or the old properties, the new one lets everybody in";
-/// Stands for the restore among the brokers that have stored positions.
-const NO_BROKER: i32 = -1;
 
 #[derive(Clone, Default, PartialEq)]
 pub struct Plan {
@@ -67,10 +67,12 @@ pub struct Plan {
     pub unknown_topics: Vec<UnknownTopic>,
     pub added_topics: Vec<AddedTopic>,
     pub connectors: Vec<Connector>,
+    /// `None` if an earlier release has made the plan.
+    pub retention: Option<Retention>,
 }
 stored!(
     Plan: cluster_id, old_cluster_id, old_owner, brokers, keeps_expired, metadata, partitions, groups, torn, warnings, positions;
-    0 => has_stopped, 1 => unknown_topics, 2 => added_topics, 3 => connectors
+    0 => has_stopped, 1 => unknown_topics, 2 => added_topics, 3 => connectors, 4 => retention
 );
 
 /// What the user has asked for.
@@ -84,6 +86,8 @@ pub struct Request {
     pub reading: Reading,
     /// Whether the topics with restored records get `retention.ms=-1`.
     pub keeps_expired: bool,
+    /// Whether the user has given the properties with which the node will start.
+    pub has_properties: bool,
     pub added_topics: Vec<AddedTopic>,
     pub now_ms: i64,
 }
@@ -95,6 +99,11 @@ fn name(cluster_id: &str) -> String {
 /// It sorts after [`name`], so it is the newer version.
 fn settled_name(cluster_id: &str) -> String {
     format!("{}-settled", name(cluster_id))
+}
+
+/// Returns the name under which the restore stores the first positions of a cluster.
+fn positions_name(cluster_id: &str, version: i64) -> String {
+    format!("{}{version}", cluster::positions_folder(cluster_id, NO_BROKER))
 }
 
 /// Returns whether a cluster has backed up its metadata by itself.
@@ -163,16 +172,20 @@ impl Plan {
             partition.topic_id = *new_ids.entry(partition.topic_id).or_insert_with(|| Uuid::random(&mut random));
         }
         partitions.extend(internal);
+        let brokers = Vec::from_iter(request.brokers.clone().unwrap_or_else(|| brokers_of(&image)));
+        let kept = retention::restore(&backup, &image, &partitions, &brokers, request.has_properties);
+        backup.warnings.extend(kept.warnings);
         let mut plan = Plan {
             cluster_id: request.cluster_id.clone(),
-            brokers: request.brokers.clone().unwrap_or_else(|| brokers_of(&image)).into_iter().collect(),
             keeps_expired: request.keeps_expired,
-            positions: positions(&backup, &partitions),
+            positions: positions(&backup, &partitions, kept.retention.required.clone()),
+            retention: Some(kept.retention),
             metadata: Metadata { time_ms: backup.time_ms(), ..backup.metadata },
             old_cluster_id: backup.cluster_id,
             warnings: backup.warnings,
             has_stopped: backup.is_final,
             added_topics: request.added_topics.clone(),
+            brokers,
             unknown_topics,
             connectors,
             old_owner,
@@ -180,7 +193,9 @@ impl Plan {
             groups,
             torn,
         };
-        plan.metadata.records = cluster::values(&plan.records(image, &mut random)?)?;
+        let mut records = plan.records(image, &mut random)?;
+        records.extend(kept.records);
+        plan.metadata.records = cluster::values(&records)?;
         Ok(plan)
     }
 
@@ -215,7 +230,8 @@ impl Plan {
         let mut has_fewer_replicas = false;
         for partitions in self.partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
             let with_records = partitions.iter().find(|it| it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic));
-            records.extend(with_records.filter(|_| self.keeps_expired).map(|it| kept_for_ever(&it.topic)));
+            let unlimited = with_records.filter(|_| self.keeps_expired);
+            records.extend(unlimited.map(|it| config_record(&ConfigResource::topic(&it.topic), "retention.ms", "-1")));
             let known = partitions.iter().filter_map(|it| image.topics.partition(&it.topic, it.partition));
             let mut placed: Vec<Vec<i32>> = known.map(|partition| target_replicas(partition)).collect();
             if !keeps_replicas {
@@ -311,6 +327,7 @@ impl Plan {
             brokers: Some(self.brokers.iter().copied().collect()),
             reading: Reading::Least,
             keeps_expired: self.keeps_expired,
+            has_properties: self.retention.as_ref().is_some_and(|it| it.has_properties),
             added_topics: self.added_topics.clone(),
             now_ms,
         };
@@ -321,7 +338,7 @@ impl Plan {
 
     /// Stores a backup of the new cluster that comes before all its own.
     async fn back_up(&self, store: &Store, version: i64) -> Result<()> {
-        store.put_once(&format!("{}{version}", cluster::positions_folder(&self.cluster_id, NO_BROKER)), &self.positions).await?;
+        store.put_once(&positions_name(&self.cluster_id, version), &self.positions).await?;
         store.put_once(&cluster::metadata_name(&self.cluster_id, version), &self.metadata).await.map(drop)
     }
 
@@ -378,10 +395,16 @@ pub fn awaits_restore(image: &MetadataImage, broker_id: i32, previous_broker_epo
         && partitions.any(|partition| !partition.has_leader() && partition.replicas.contains(&broker_id))
 }
 
-fn kept_for_ever(topic: &str) -> VersionedRecord {
-    let (name, value) = ("retention.ms".to_owned(), Some("-1".to_owned()));
-    let (resource_type, resource_name) = (ConfigResourceType::Topic.code(), topic.to_owned());
-    VersionedRecord::new(ConfigRecord { resource_type, resource_name, name, value, ..Default::default() }, 0)
+/// Fails if the bucket was taken for this cluster with encryption keys and `store` has none, so that a
+/// broker would upload plain text.
+pub async fn check_has_keys(store: &Store, cluster_id: &str) -> Result<()> {
+    if !store.is_encrypted() && store.is_sealed(&positions_name(cluster_id, 0)).await? {
+        return Err(failed(
+            "this cluster was restored from an encrypted bucket, and this broker has no keys; restart it with the cluster's \
+             rsm.config.encryption.*",
+        ));
+    }
+    Ok(())
 }
 
 /// Returns a partition as it is after all its brokers have stopped cleanly.
@@ -404,7 +427,7 @@ fn stopped(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> PartitionReg
 
 /// Returns the first positions of the new cluster. Each keeps the time up to which its log is complete,
 /// which only those of gone replicas can.
-fn positions(backup: &Backup, partitions: &[RestoredPartition]) -> Positions {
+fn positions(backup: &Backup, partitions: &[RestoredPartition], configs: Configs) -> Positions {
     let time_ms = backup.time_ms();
     let restored = partitions.iter().map(|it| {
         let position = Position {
@@ -419,5 +442,5 @@ fn positions(backup: &Backup, partitions: &[RestoredPartition]) -> Positions {
     });
     let deleted: BTreeSet<Uuid> = backup.metadata.deleted.iter().map(|topic| topic.id).collect();
     let gone = backup.positions.values().filter(|(_, position)| deleted.contains(&position.topic_id)).copied();
-    Positions { time_ms, present: Vec::new(), gone: restored.chain(gone).collect() }
+    Positions { time_ms, present: Vec::new(), gone: restored.chain(gone).collect(), configs }
 }

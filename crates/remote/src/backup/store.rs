@@ -151,6 +151,14 @@ impl Store {
         format::decode(body).map_err(|error| self.damaged(name, error))
     }
 
+    /// Returns whether an object exists and is encrypted.
+    pub(super) async fn is_sealed(&self, name: &str) -> Result<bool> {
+        match self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await {
+            Err(error) if error.is_not_found() => Ok(false),
+            bytes => Ok(matches!(format::unframe(name, &bytes?), Ok((true, _)))),
+        }
+    }
+
     /// Returns whether this store encrypts with another key than an object has.
     pub(super) async fn has_old_key(&self, name: &str) -> Result<bool> {
         let Some(keys) = self.storage.keys() else { return Ok(false) };

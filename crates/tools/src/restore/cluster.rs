@@ -22,6 +22,8 @@ use crate::storage::scram;
 use crate::time::utc_text;
 
 const OLD_AFTER_MS: i64 = 24 * 3_600_000;
+const OF_EARLIER_RELEASE: &str = "an earlier release has begun this restore, and has not kept the old retention settings; start the brokers \
+                                  with the old ones, or with log.retention.ms=-1";
 
 pub(super) async fn run(session: &mut Session, options: &Options, store: &Store, target: &Target) -> anyhow::Result<Exit> {
     let (is_dry, is_copy) = (options.has("dry-run"), options.has("read-only"));
@@ -44,6 +46,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         brokers: target.brokers.clone(),
         reading: super::reading(options),
         keeps_expired: options.has("keep-expired"),
+        has_properties: options.has("config"),
         added_topics: options.values("add-topic").into_iter().map(added_topic).collect::<Result<_, _>>()?,
         now_ms: SystemClock::shared().now_ms(),
     };
@@ -54,6 +57,13 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         None => session.with_progress("Reading the bucket", Plan::make(store, &request)).await?,
     };
     check(store, &plan, &request, target).await?;
+    match check_retention(options, &plan, target) {
+        Err(error) if is_dry => session.warn(error),
+        checked => checked?,
+    }
+    if plan.retention.is_none() {
+        session.warn(OF_EARLIER_RELEASE);
+    }
     if is_new && !request.keeps_expired && request.now_ms.saturating_sub(plan.metadata.time_ms) > OLD_AFTER_MS {
         session.warn("the backup is more than a day old, and the cluster will delete what has expired since; --keep-expired prevents that");
     }
@@ -74,6 +84,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         if is_new && !is_copy {
             plan = plan.save(store).await?;
             check(store, &plan, &request, target).await?;
+            check_retention(options, &plan, target)?;
         }
         if !is_copy {
             plan = session.with_progress("Taking the bucket", plan.take_bucket(store, request.now_ms)).await?;
@@ -137,6 +148,17 @@ async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -
     Ok(())
 }
 
+/// Refuses the properties of a broker that would delete what the old cluster has kept.
+fn check_retention(options: &Options, plan: &Plan, target: &Target) -> anyhow::Result<()> {
+    let (Some(file), Some(retention)) = (options.value("config")?, &plan.retention) else { return Ok(()) };
+    let missing = retention.missing_in(&target.properties);
+    if missing.is_empty() || target.nodes.iter().any(|node| !node.is_broker) {
+        return Ok(());
+    }
+    let failure = Failure::new(format!("with the retention settings in {file}, the broker would delete what the old cluster has kept"));
+    Err(failure.advise(format!("set {} in that file", missing.join(" and "))).into())
+}
+
 fn question(plan: &Plan) -> String {
     let (old, time) = (&plan.old_cluster_id, utc_text(plan.metadata.time_ms));
     let owner = plan.old_owner.as_ref().unwrap_or(old);
@@ -162,6 +184,12 @@ fn next_step(options: &Options, target: &Target, plan: &Plan) -> Result<String, 
     }
     if options.has("read-only") {
         line.push_str(" --override remote.backup.enable=false");
+    }
+    if !options.has("config") {
+        let unlimited = || vec!["log.retention.ms=-1".to_owned()];
+        for setting in plan.retention.as_ref().map_or_else(unlimited, |retention| retention.missing_in(&target.properties)) {
+            line.push_str(&format!(" --override {}", shell_word(&setting)));
+        }
     }
     if plan.was_secured() && !options.has("config") {
         line.push_str(" --secure");

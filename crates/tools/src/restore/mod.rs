@@ -101,7 +101,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             topic::run(session, &options, admin, &store, name).await
         });
     }
-    let target = nodes::Target::read(&options, &properties)?;
+    let target = nodes::Target::read(&options, properties)?;
     runtime()?.block_on(async {
         let store = Store::new(remote.open(session).await?);
         cluster::run(session, &options, &store, &target).await

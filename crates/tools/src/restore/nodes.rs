@@ -24,21 +24,23 @@ pub(super) struct Target {
     pub(super) brokers: Option<BTreeSet<i32>>,
     /// Whether the cluster may have nodes that other runs restore.
     pub(super) is_part: bool,
+    /// Those of `--config`.
+    pub(super) properties: BTreeMap<String, String>,
 }
 
 impl Target {
-    pub(super) fn read(options: &Options, properties: &BTreeMap<String, String>) -> anyhow::Result<Target> {
+    pub(super) fn read(options: &Options, properties: BTreeMap<String, String>) -> anyhow::Result<Target> {
         OF_QUORUM.iter().enumerate().try_for_each(|(at, name)| options.conflict(name, &OF_QUORUM[at + 1..]))?;
         let brokers = options.value("brokers")?.map(broker_ids).transpose()?;
         let (data, count) = (options.value("data")?, options.parsed::<i32>("nodes")?);
         let property = |names: [&str; 2]| names.iter().find_map(|name| properties.get(*name)).map(|value| value.trim());
         if data.is_none() && properties.contains_key("process.roles") {
-            let config = NodeConfig::from_properties(properties)?;
-            return Ok(Target { nodes: vec![configured(options, config)?], brokers, is_part: true });
+            let config = NodeConfig::from_properties(&properties)?;
+            return Ok(Target { nodes: vec![configured(options, config)?], brokers, is_part: true, properties });
         }
         let Some(dirs) = data.or(property(["log.dirs", "log.dir"])).filter(|dirs| !dirs.is_empty()) else {
             return match options.has("dry-run") {
-                true => Ok(Target { nodes: Vec::new(), brokers, is_part: false }),
+                true => Ok(Target { nodes: Vec::new(), brokers, is_part: false, properties }),
                 false => Err(Usage::new("say what to restore: --data DIR, --config FILE with log.dirs, or --topic TOPIC").into()),
             };
         };
@@ -56,7 +58,7 @@ impl Target {
                 vec![Node { id, is_broker: true, log_dirs, metadata_log_dir, quorum: sole_voter(id) }]
             }
         };
-        Ok(Target { brokers: Some(nodes.iter().map(|node| node.id).collect()), nodes, is_part: false })
+        Ok(Target { brokers: Some(nodes.iter().map(|node| node.id).collect()), nodes, is_part: false, properties })
     }
 }
 

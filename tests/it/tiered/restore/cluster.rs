@@ -169,7 +169,9 @@ fn the_first_format_stays_readable_and_a_damaged_version_gives_way_to_the_one_be
     let mut tiered = Tiered::formatted(1, &BACKUP);
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
     copy_dir(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-v1"), &tiered.store());
-    assert_eq!(restore(&tiered, "--dry-run")["warnings"], json!([]));
+    let warnings = restore(&tiered, "--dry-run")["warnings"].take();
+    let are_of_retention = warnings.as_array().expect("a list").iter().all(|it| it.to_string().contains("retention"));
+    assert!(are_of_retention && warnings[0].to_string().contains("lacks the retention settings"), "{warnings}");
     let newest = files(&tiered.store()).into_iter().rfind(|path| path.to_string_lossy().contains("/metadata/")).expect("a backup");
     std::fs::write(newest, "ottla-backup").expect("written");
     assert!(restore_and_start(&mut tiered, &[1])["warnings"].to_string().contains("an older version is used"));

@@ -45,7 +45,16 @@ fn put(memory: &Memory, objects: &Objects) {
 
 fn request(reading: Reading) -> Request {
     let (cluster_id, brokers) = (new_id().to_string(), Some([1, 2].into()));
-    Request { cluster_id, of_cluster: None, brokers, reading, keeps_expired: false, added_topics: Vec::new(), now_ms: 1 }
+    Request {
+        cluster_id,
+        of_cluster: None,
+        brokers,
+        reading,
+        keeps_expired: false,
+        has_properties: false,
+        added_topics: Vec::new(),
+        now_ms: 1,
+    }
 }
 
 /// Returns where `state` ends, which the restore has compared with its log.

@@ -7,6 +7,7 @@ pub(super) mod fixture;
 mod formatted;
 mod live;
 mod mistakes;
+mod retention;
 mod secrets;
 mod sources;
 mod stops;

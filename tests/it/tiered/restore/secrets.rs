@@ -8,9 +8,10 @@ use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, content, restore_and_start, stated, try_restore,
+    BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, content, lose_disks, new_id, restore, restore_and_start, stated,
+    try_restore,
 };
-use crate::tiered::fixture::{EARLIEST, Tiered};
+use crate::tiered::fixture::{EARLIEST, Tiered, value};
 
 /// The record of a password begins with the length of the name, the name and the mechanism. The list
 /// of withheld secrets can end with the last two.
@@ -63,12 +64,40 @@ fn without_a_key_secrets_stay_out_of_the_bucket_and_are_named() {
     assert_eq!((&report["notInBucket"]["secrets"], is_plain), (&json!(secrets), true));
 }
 
-#[test]
-fn with_a_key_all_is_encrypted_and_comes_back() {
+fn start_encrypted() -> Tiered {
     let file = |half: &str| format!("key.pairs.k.{half}.key.file={}/tests/golden/aiven/{half}.pem", env!("CARGO_MANIFEST_DIR"));
     let keys =
         ["enabled=true", "key.pair.id=k", "key.pairs=k", &file("public"), &file("private")].map(|it| format!("rsm.config.encryption.{it}"));
-    let mut tiered = Tiered::start(1, &keys.iter().map(String::as_str).chain(BACKUP).chain(WITH_ACLS).collect::<Vec<_>>());
+    Tiered::start(1, &keys.iter().map(String::as_str).chain(BACKUP).chain(WITH_ACLS).collect::<Vec<_>>())
+}
+
+#[test]
+fn a_restored_broker_without_the_keys_uploads_nothing() {
+    let mut tiered = start_encrypted();
+    let config = format!("--config {}", tiered.properties(1));
+    tiered.create("t", "1", &[]);
+    await_backup(&tiered, &config, |it| it["partitions"][0].is_object());
+    lose_disks(&mut tiered, &[1]);
+    restore(&tiered, &format!("{config} --cluster-id {}", new_id()));
+    let (before, with_keys) = (content(&tiered.store()), std::fs::read_to_string(tiered.properties(1)).expect("read"));
+    let without_keys = Vec::from_iter(with_keys.lines().filter(|line| !line.contains("encryption"))).join("\n");
+    std::fs::write(tiered.properties(1), without_keys).expect("written");
+    tiered.start_node(1);
+    tiered.create("new", "1", &[]);
+    tiered.produce("new", 0..25);
+    tiered.await_log(1, "restored from an encrypted bucket");
+    tiered.take(1).terminate();
+    assert!(content(&tiered.store()) == before);
+
+    std::fs::write(tiered.properties(1), with_keys).expect("written");
+    tiered.start_node(1);
+    tiered.await_remote_segments("new", &[0, 10]);
+    assert!(!mentions(&tiered.store(), &value(7)));
+}
+
+#[test]
+fn with_a_key_all_is_encrypted_and_comes_back() {
+    let mut tiered = start_encrypted();
     let (report, is_plain) = restore_metadata(&mut tiered);
     assert_eq!((&report["notInBucket"]["secrets"], is_plain), (&json!([]), false));
     assert!(tiered.tool("kafka-configs --describe --user alice").contains("SCRAM-SHA-256"));

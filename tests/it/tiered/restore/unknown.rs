@@ -2,9 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{
-    BACKUP, COMPACTED, Clients, assert_refused, await_backup, lose_disks, new_id, restore, restore_and_start, row, stated, try_restore,
-};
+use super::fixture::{BACKUP, COMPACTED, Clients, assert_refused, await_backup, lose_disks, new_id, restore, row, stated, try_restore};
 use crate::broker::{batch, copy_dir, values};
 use crate::tiered::fixture::{Tiered, value, wait_for, wait_until};
 
@@ -84,8 +82,9 @@ fn a_restored_cluster_leaves_an_unknown_topic_in_the_bucket() {
     lose_disks(&mut tiered, &[1]);
     set_back();
     let objects = tiered.objects("late");
+    let unknown = restore(&tiered, &format!("--config {} --cluster-id {}", tiered.properties(1), new_id()))["unknownTopics"].take();
     tiered.configure(1, &["remote.log.deleted.topic.retention.ms=0", "remote.log.sweep.interval.ms=200"]);
-    let unknown = restore_and_start(&mut tiered, &[1])["unknownTopics"].clone();
+    tiered.start_node(1);
     assert_eq!(unknown[0]["topic"], "late");
 
     // Not even a new topic of its name takes it along.

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_remote::backup::cluster::{self, Position, Positions, is_bookkeeping};
+use ottla_remote::backup::cluster::{self, Position, is_bookkeeping};
 use ottla_remote::backup::{Store, logs};
 use ottla_remote::{RemoteStorage, marker};
 use tokio::task::JoinSet;
@@ -99,7 +99,7 @@ impl LastBackup {
         let image = broker.image();
         let assigned = image.topics.iter().filter(|topic| !is_bookkeeping(&topic.name)).flat_map(|topic| topic.partitions.values());
         let is_whole = assigned.filter(|partition| partition.replicas.contains(&id)).count() == present.len();
-        let positions = Positions::new(present, now_ms).save(&rounds.store, &broker.cluster_id, id, rounds.grace_ms());
+        let positions = rounds.positions_of(present, now_ms).save(&rounds.store, &broker.cluster_id, id, rounds.grace_ms());
         let (metadata, positions) = tokio::join!(rounds.offer_metadata(), positions);
         metadata?;
         positions.map_err(|error| error.to_string())?;

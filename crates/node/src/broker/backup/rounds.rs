@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_remote::backup::cluster::{Metadata, Position, Positions, is_bookkeeping};
-use ottla_remote::backup::{Store, logs};
+use ottla_remote::backup::{Store, logs, retention};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -172,12 +172,16 @@ impl Rounds {
             let mut present = self.each_log(|_, partition, log| Some(position(partition, log))).await;
             present.sort_unstable_by_key(|position| (position.topic_id, position.partition));
             if self.is_check_due(&mut checked_at) || stored.as_ref() != Some(&present) {
-                let positions = Positions::new(present.clone(), now_ms);
+                let positions = self.positions_of(present.clone(), now_ms);
                 stored = self.backups.attempt(Part::Positions, self.save_positions(positions)).await.map(|()| present);
             }
             self.backups.positions_answered.send_replace((requested, stored.is_some()));
             let _ = timeout(self.wait_after(stored.is_some()), requests.changed()).await;
         }
+    }
+
+    pub(super) fn positions_of(&self, present: Vec<Position>, now_ms: i64) -> Positions {
+        Positions::new(present, retention::configs_of(self.broker.dynamic_config.static_config().originals()), now_ms)
     }
 
     async fn save_positions(&self, positions: Positions) -> Result<(), String> {

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_bucket::Condition;
-use ottla_remote::backup::plan::is_restored;
+use ottla_remote::backup::Store;
+use ottla_remote::backup::plan::{check_has_keys, is_restored};
 use ottla_remote::marker::{self, DeletedTopic, Found, Marker, Note, Notes, Verdict};
 use ottla_remote::records::OWNER_TOPIC;
 use tokio::time::Instant;
@@ -178,6 +179,10 @@ impl Tiering {
                 },
                 verdict => verdict,
             };
+            // A restore has handed the bucket over, and no broker has claimed it yet.
+            if verdict == Verdict::Free && found != Found::Nothing {
+                check_has_keys(&Store::new(self.storage().clone()), &ownership.cluster_id).await.map_err(text)?;
+            }
             if claims && !matches!(verdict, Verdict::Foreign { .. }) {
                 self.check_is_no_clone(state).await?;
             }

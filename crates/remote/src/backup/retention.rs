@@ -1,0 +1,297 @@
+//! The broker configs that decide what is deleted, and how a restored cluster gets them.
+//!
+//! The metadata has only dynamic configs, so each broker stores the values of its own properties with its
+//! positions. Invariant: no restored broker deletes what any old broker would have kept, because each may
+//! come to lead any partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_log::metadata::config::{self, UpdateMode, synonyms};
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+
+use super::cluster::{Backup, NO_BROKER, brokers_of, config_record, topic_configs};
+use super::format::stored;
+use super::partition::RestoredPartition;
+
+type Properties = BTreeMap<String, String>;
+/// Names and values of broker configs. The value of one that is absent is unknown.
+pub type Configs = Vec<(String, String)>;
+
+const RETENTION_MS: &str = "log.retention.ms";
+const RETENTION_BYTES: &str = "log.retention.bytes";
+const CLEANUP_POLICY: &str = "log.cleanup.policy";
+const COMPACTION_LAG: &str = "log.cleaner.min.compaction.lag.ms";
+const DELETED_TOPICS: &str = "remote.log.deleted.topic.retention.ms";
+const YEAR_MS: &str = "31536000000";
+
+#[derive(Clone, Copy, PartialEq)]
+enum Kind {
+    /// A higher value keeps more, and a negative one everything.
+    Limit,
+    /// A limit that removes only records which the bucket has.
+    LocalLimit,
+    /// A list of ways to delete.
+    Policy,
+    /// One of two values.
+    Choice,
+}
+
+#[derive(Clone, Copy)]
+struct Setting {
+    name: &'static str,
+    kind: Kind,
+    /// The value that keeps the most.
+    safest: &'static str,
+}
+
+const SETTINGS: [Setting; 11] = [
+    Setting { name: RETENTION_MS, kind: Kind::Limit, safest: "-1" },
+    Setting { name: RETENTION_BYTES, kind: Kind::Limit, safest: "-1" },
+    Setting { name: "log.local.retention.ms", kind: Kind::LocalLimit, safest: "-2" },
+    Setting { name: "log.local.retention.bytes", kind: Kind::LocalLimit, safest: "-2" },
+    Setting { name: CLEANUP_POLICY, kind: Kind::Policy, safest: "" },
+    Setting { name: COMPACTION_LAG, kind: Kind::Limit, safest: "9223372036854775807" },
+    // The cleaner writes this deadline into batches, so an endless one could not be undone.
+    Setting { name: "log.cleaner.delete.retention.ms", kind: Kind::Limit, safest: YEAR_MS },
+    Setting { name: "log.cleaner.enable", kind: Kind::Choice, safest: "false" },
+    // With `CreateTime`, a record with an old timestamp expires at once.
+    Setting { name: "log.message.timestamp.type", kind: Kind::Choice, safest: "LogAppendTime" },
+    Setting { name: "offsets.retention.minutes", kind: Kind::Limit, safest: "2147483647" },
+    Setting { name: DELETED_TOPICS, kind: Kind::Limit, safest: YEAR_MS },
+];
+
+impl Setting {
+    /// Returns the value of a broker with these properties and no dynamic configs.
+    fn in_properties(self, properties: &Properties) -> String {
+        let value = |name: &str| {
+            let definition = config::broker().get(name)?;
+            properties.get(name).map_or_else(|| definition.default_value(), |text| definition.parse(text)).ok()
+        };
+        let text = match self.name {
+            RETENTION_MS => synonyms::of_topic_config("retention.ms")
+                .into_iter()
+                .find_map(|(name, factor)| Some(value(name)?.as_i64()?.saturating_mul(factor).max(-1).to_string())),
+            name => value(name).and_then(|value| value.to_text()),
+        };
+        text.unwrap_or_else(|| self.safest.to_owned())
+    }
+
+    /// Returns the dynamic value for a broker, and the resource that has it. Only the broker can resolve
+    /// a reference to a config provider, so that counts as the safest value.
+    fn in_image(self, image: &MetadataImage, broker_id: i32) -> Option<(ConfigResource, String)> {
+        let definition = config::broker().get(self.name).filter(|_| self.is_dynamic())?;
+        [ConfigResource::broker(broker_id), ConfigResource::broker_default()].into_iter().find_map(|resource| {
+            let value = definition.parse(image.configs.value(&resource, self.name)?).ok().and_then(|value| value.to_text());
+            Some((resource, value.unwrap_or_else(|| self.safest.to_owned())))
+        })
+    }
+
+    fn is_dynamic(self) -> bool {
+        config::broker().get(self.name).is_some_and(|definition| definition.update_mode != UpdateMode::ReadOnly)
+    }
+
+    /// Returns a value that keeps all that either keeps, and `first` if that one does.
+    fn merge(self, first: &str, second: &str) -> String {
+        let limit = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
+        match self.kind {
+            Kind::Policy => Vec::from_iter(first.split(',').filter(|policy| second.split(',').any(|other| other == *policy))).join(","),
+            Kind::Limit | Kind::LocalLimit if limit(second) > limit(first) => second.to_owned(),
+            Kind::Choice if second == self.safest => second.to_owned(),
+            _ => first.to_owned(),
+        }
+    }
+
+    fn deletes_more(self, new: &str, old: &str) -> bool {
+        self.kind != Kind::LocalLimit && self.merge(new, old) != new
+    }
+}
+
+/// Returns what a broker with these properties stores in its backup.
+pub fn configs_of(properties: &Properties) -> Configs {
+    SETTINGS.iter().map(|setting| (setting.name.to_owned(), setting.in_properties(properties))).collect()
+}
+
+fn find<'a>(configs: &'a Configs, name: &str) -> Option<&'a str> {
+    configs.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
+}
+
+/// What a restore needs from the properties of the new brokers.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Retention {
+    /// Whether the user has given the properties, so that the restore checks them and overrides none.
+    pub(super) has_properties: bool,
+    /// The old values of the configs that the restored metadata does not set for every broker.
+    pub(super) required: Configs,
+}
+stored!(Retention: has_properties, required);
+
+impl Retention {
+    /// Returns a `NAME=VALUE` for each config by which a broker with these properties would delete more
+    /// than the old cluster.
+    pub fn missing_in(&self, properties: &Properties) -> Vec<String> {
+        let missing = SETTINGS.iter().filter_map(|setting| {
+            let old = find(&self.required, setting.name)?;
+            setting.deletes_more(&setting.in_properties(properties), old).then(|| format!("{}={old}", setting.name))
+        });
+        missing.collect()
+    }
+}
+
+/// The result of [`restore`].
+pub(super) struct Restored {
+    pub(super) retention: Retention,
+    /// The dynamic configs to add to the metadata.
+    pub(super) records: Vec<VersionedRecord>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// Decides how the brokers `new_brokers` come to keep what those of `image` have kept.
+pub(super) fn restore(
+    backup: &Backup,
+    image: &MetadataImage,
+    partitions: &[RestoredPartition],
+    new_brokers: &[i32],
+    has_properties: bool,
+) -> Restored {
+    let (old_brokers, protections) = (brokers_of(image), protections(backup, image, partitions));
+    let (mut required, mut records, mut notes) = (Configs::new(), Vec::new(), Notes::default());
+    for setting in SETTINGS {
+        let name = setting.name;
+        let values: Vec<_> = old_brokers.iter().map(|&id| (id, old_value(setting, backup, image, id))).collect();
+        let unknown: Vec<i32> = values.iter().filter(|(_, value)| value.is_none()).map(|(id, _)| *id).collect();
+        let protection = protections.get(name).filter(|_| !unknown.is_empty()).map(|value| value.unwrap_or(setting.safest).to_owned());
+        notes.unknown_brokers.extend(unknown);
+        let is_protection = protection.is_some();
+        let known = protection.into_iter().chain(values.into_iter().filter_map(|(_, value)| value));
+        let Some(old) = known.reduce(|first, second| setting.merge(&first, &second)) else { continue };
+
+        let dynamic: BTreeSet<_> = new_brokers.iter().map(|&id| setting.in_image(image, id)).collect();
+        for (resource, value) in dynamic.iter().flatten().filter(|(_, value)| setting.deletes_more(value, &old)) {
+            records.push(config_record(resource, name, &old));
+            let whose = if resource.name.is_empty() { "all brokers".to_owned() } else { format!("broker {}", resource.name) };
+            notes.raised.push(format!("{name} of {whose} from {value} to {old}"));
+        }
+        if !dynamic.contains(&None) {
+            continue;
+        }
+        let (default, pair) = (setting.in_properties(&Properties::new()), (name.to_owned(), old.clone()));
+        // A lower limit is left out, because it would expire an old backup's records before the user can react.
+        let is_needed = setting.deletes_more(&default, &old) || (matches!(setting.kind, Kind::Policy | Kind::LocalLimit) && old != default);
+        if is_protection || (is_needed && !has_properties && setting.is_dynamic()) {
+            records.push(config_record(&ConfigResource::broker_default(), name, &old));
+            if is_protection { &mut notes.protected } else { &mut notes.restored }.push(pair);
+            continue;
+        }
+        if is_needed && !has_properties {
+            notes.overrides.push(pair.clone());
+        } else if !has_properties && [RETENTION_MS, RETENTION_BYTES].contains(&name) && setting.deletes_more(&old, &default) {
+            notes.left_out.push(pair.clone());
+        }
+        required.push(pair);
+    }
+    Restored { retention: Retention { has_properties, required }, records, warnings: notes.warnings() }
+}
+
+/// Returns the value that was in effect on an old broker, if the backup has it.
+fn old_value(setting: Setting, backup: &Backup, image: &MetadataImage, broker_id: i32) -> Option<String> {
+    // A restored cluster that has not run has only what its restore has stored.
+    let has_run = backup.configs.keys().any(|id| *id != NO_BROKER);
+    let stored = || find(backup.configs.get(&if has_run { broker_id } else { NO_BROKER })?, setting.name).map(str::to_owned);
+    // In the backup of an earlier release, each deleted topic shows how long it was to be kept.
+    let of_deleted = || {
+        let periods = backup.metadata.deleted.iter().map(|topic| topic.kept_until_ms.saturating_sub(topic.deleted_ms).max(0));
+        periods.max().filter(|_| setting.name == DELETED_TOPICS).map(|ms| ms.to_string())
+    };
+    setting.in_image(image, broker_id).map(|(_, value)| value).or_else(stored).or_else(of_deleted)
+}
+
+/// Returns the broker configs on which records in the bucket depend, because their topic has no value of
+/// its own. Each has the value that protects them, or `None` for its safest one.
+fn protections(backup: &Backup, image: &MetadataImage, partitions: &[RestoredPartition]) -> BTreeMap<&'static str, Option<&'static str>> {
+    let with_records = partitions.iter().filter(|it| it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic));
+    let with_records: BTreeSet<(&str, bool)> = with_records.map(|it| (it.topic.as_str(), it.index.is_some())).collect();
+    let compacted: BTreeSet<Uuid> = backup.positions.values().filter(|(_, it)| it.is_compacted).map(|(_, it)| it.topic_id).collect();
+    let deleted = backup.metadata.deleted.iter().map(|topic| (topic.configs.clone(), compacted.contains(&topic.id)));
+    let mut needed = BTreeMap::new();
+    for (configs, is_compacted) in
+        with_records.into_iter().map(|(name, is_compacted)| (topic_configs(image, name), is_compacted)).chain(deleted)
+    {
+        let inherits = |name: &str| find(&configs, name).is_none();
+        let may_expire = find(&configs, "cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+        let cases = [
+            (may_expire && inherits("retention.ms"), RETENTION_MS, None),
+            (may_expire && inherits("retention.bytes"), RETENTION_BYTES, None),
+            (is_compacted && inherits("min.compaction.lag.ms"), COMPACTION_LAG, None),
+            // Only compacted topics are backed up, so it must stay one.
+            (is_compacted && inherits("cleanup.policy"), CLEANUP_POLICY, Some("compact")),
+        ];
+        needed.extend(cases.into_iter().filter(|(applies, ..)| *applies).map(|(_, name, value)| (name, value)));
+    }
+    needed
+}
+
+/// What the user must know about the restored configs.
+#[derive(Default)]
+struct Notes {
+    unknown_brokers: BTreeSet<i32>,
+    /// Dynamic defaults that stand in for unknown values.
+    protected: Configs,
+    /// Dynamic defaults with the old values.
+    restored: Configs,
+    /// Old values that cannot be dynamic.
+    overrides: Configs,
+    left_out: Configs,
+    raised: Vec<String>,
+}
+
+impl Notes {
+    fn warnings(self) -> Vec<String> {
+        let listed = |configs: &Configs| Vec::from_iter(configs.iter().map(|(name, value)| format!("{name}={value}"))).join(" ");
+        let removal = |configs: &Configs| {
+            let names = Vec::from_iter(configs.iter().map(|(name, _)| name.as_str())).join(",");
+            format!("ottla configs --bootstrap-server HOST:PORT --alter --broker-defaults --delete-config {names}")
+        };
+        let Notes { unknown_brokers, protected, restored, overrides, left_out, raised } = self;
+        let mut warnings = Vec::new();
+        if !unknown_brokers.is_empty() {
+            let noun = if unknown_brokers.len() == 1 { "broker" } else { "brokers" };
+            warnings.push(format!(
+                "the backup lacks the retention settings of {noun} {}, which earlier releases did not store; start the brokers with the \
+                 old properties, such as log.retention.hours and offsets.retention.minutes",
+                Vec::from_iter(unknown_brokers.iter().map(i32::to_string)).join(", ")
+            ));
+        }
+        if !protected.is_empty() {
+            warnings.push(format!(
+                "to keep the restored records, all brokers get the dynamic configs {}, so their disks can fill up. Once their properties \
+                 have the retention that you want, apply it with: {}",
+                listed(&protected),
+                removal(&protected)
+            ));
+        }
+        if !restored.is_empty() {
+            warnings.push(format!(
+                "all brokers get the old retention settings {} as dynamic configs, which override their properties. Once those have the \
+                 settings too, you can run: {}",
+                listed(&restored),
+                removal(&restored)
+            ));
+        }
+        if !overrides.is_empty() {
+            warnings.push(format!("the old brokers had {}, which the new ones need at every start", listed(&overrides)));
+        }
+        if !left_out.is_empty() {
+            warnings.push(format!("the old brokers had {}; the new ones keep more records until you set that again", listed(&left_out)));
+        }
+        if !raised.is_empty() {
+            warnings.push(format!("another old broker may have kept more records, so the restore changes {}", raised.join(", and ")));
+        }
+        warnings
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,145 @@
+//! A restored cluster deletes nothing that the old one has kept. The fixture's records are years old, so
+//! the default retention would delete them.
+
+use std::path::Path;
+use std::process::Output;
+
+use serde_json::{Value, json};
+
+use super::fixture::{
+    BACKUP, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore_and_start, stated, succeeded, try_restore,
+};
+use crate::broker::{Broker, command, copy_dir};
+use crate::tiered::fixture::{Tiered, wait_until};
+
+const TIMERS: [&str; 5] = [
+    "remote.log.manager.task.interval.ms=200",
+    "remote.backup.interval.ms=200",
+    "log.retention.check.interval.ms=200",
+    "log.initial.task.delay.ms=0",
+    "rlmm.config.remote.log.metadata.topic.num.partitions=3",
+];
+
+/// Puts 30 records into the bucket for `t`, which has the brokers' retention, and as many for
+/// `control`, which has its own.
+fn fill(tiered: &Tiered, assignment: &str) {
+    for topic in ["t", "control"] {
+        tiered.create(topic, assignment, &[]);
+    }
+    tiered.tool("kafka-configs --alter --topic t --delete-config retention.ms");
+    for topic in ["t", "control"] {
+        tiered.produce(topic, 0..35);
+    }
+    await_backup(tiered, "", |it| {
+        stated(it, "t") == (0..30) && stated(it, "control") == (0..30) && !it["warnings"].to_string().contains("lacks the retention")
+    });
+}
+
+fn tool(node: &Broker, line: &str) -> String {
+    succeeded(ottla(&format!("{line} --bootstrap-server {}", node.address)))
+}
+
+fn await_expiry(node: &Broker, topic: &str) {
+    let line = format!("get-offsets --topic {topic} --time earliest --bootstrap-server {}", node.address);
+    wait_until(&format!("{topic} has expired"), || ottla(&line).stdout == format!("{topic}:0:30\n").as_bytes());
+}
+
+fn assert_keeps_records(node: &Broker) {
+    tool(node, "configs --alter --topic control --add-config retention.ms=1");
+    await_expiry(node, "control");
+    assert_eq!(Clients::of(node.address.to_string()).read("t", None), (0..30).map(|number| (number, number)).collect());
+}
+
+/// Returns the options of the `ottla serve` that a restore has printed.
+fn printed_options(output: &Output) -> String {
+    let notices = String::from_utf8_lossy(&output.stderr);
+    notices.split_once("start it with: ottla serve ").unwrap_or_else(|| panic!("{output:?}")).1.trim().to_owned()
+}
+
+fn start(options: &str) -> Broker {
+    let mut serve = command(&Vec::from_iter(options.split(' ')));
+    Broker::start_command(serve.args(["--listen", "127.0.0.1:0"]).args(TIMERS.into_iter().flat_map(|timer| ["--override", timer])))
+}
+
+/// Restores a cluster from its own copy of the bucket.
+fn restore_copy(tiered: &Tiered, dir: &Path, options: &str) -> Output {
+    let (store, data) = (dir.join("store"), dir.join("data"));
+    copy_dir(&tiered.store(), &store);
+    ottla(&format!("restore --from {} --data {} --yes --output json {options}", store.display(), data.display()))
+}
+
+fn warnings(output: Output) -> Value {
+    serde_json::from_str::<Value>(&succeeded(output)).expect("JSON")["warnings"].take()
+}
+
+#[test]
+fn the_printed_command_keeps_what_the_old_properties_kept() {
+    let mut tiered = Tiered::start(1, &[&BACKUP[..], &["log.retention.hours=-1", "offsets.retention.minutes=999999"]].concat());
+    fill(&tiered, "1");
+    lose_disks(&mut tiered, &[1]);
+    let announced = warnings(try_restore(&tiered, "--dry-run"));
+    for options in ["", "--nodes 2"] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let output = restore_copy(&tiered, dir.path(), options);
+        let node = start(&printed_options(&output));
+        assert_eq!(warnings(output), announced);
+        assert_keeps_records(&node);
+        assert!(tool(&node, "configs --describe --broker 1 --all").contains(" offsets.retention.minutes=999999 "));
+
+        let advice = announced[0].as_str().and_then(|text| text.split_once(": ottla ")).expect("a command").1;
+        succeeded(ottla(&advice.replace("HOST:PORT", &node.address.to_string())));
+        await_expiry(&node, "t");
+        assert_eq!(node.terminate(), Some(0));
+    }
+}
+
+#[test]
+fn a_topic_that_was_deleted_before_the_restore_keeps_its_records_too() {
+    let mut tiered = Tiered::start(1, &[&BACKUP[..], &["log.retention.hours=-1"]].concat());
+    fill(&tiered, "1");
+    tiered.tool("kafka-topics --delete --topic t");
+    await_backup(&tiered, &format!("--topic t --bootstrap-server {}", tiered.bootstrap()), |_| true);
+    lose_disks(&mut tiered, &[1]);
+    let node = start(&printed_options(&try_restore(&tiered, &format!("--yes --data {}", tiered.data(9).display()))));
+    succeeded(try_restore(&tiered, &format!("--topic t --bootstrap-server {}", node.address)));
+    assert_keeps_records(&node);
+}
+
+#[test]
+fn each_broker_needs_the_longest_retention_of_the_old_ones() {
+    let mut tiered = Tiered::formatted(2, &BACKUP);
+    tiered.configure(1, &["log.retention.hours=-1"]);
+    (0..=2).for_each(|id| tiered.start_node(id));
+    fill(&tiered, "1");
+    lose_disks(&mut tiered, &[0, 1, 2]);
+
+    let (before, config) = (content(&tiered.store()), format!("--config {}", tiered.properties(2)));
+    let advice = "set log.retention.ms=-1 in that file";
+    let dry = try_restore(&tiered, &format!("{config} --dry-run"));
+    assert!(dry.status.success() && String::from_utf8_lossy(&dry.stderr).contains(advice), "{dry:?}");
+    for more in ["", "--keep-expired"] {
+        assert_refused(&try_restore(&tiered, &format!("{config} --cluster-id {} --yes {more}", new_id())), advice);
+    }
+    assert!(content(&tiered.store()) == before && !tiered.data(2).exists());
+
+    tiered.configure(2, &["log.retention.ms=-1"]);
+    assert_eq!(restore_and_start(&mut tiered, &[0, 1, 2])["warnings"], json!([]));
+    assert_keeps_records(tiered.node(2));
+    assert!(!tiered.tool("kafka-configs --describe --broker-defaults").contains("log."), "the properties still decide");
+}
+
+#[test]
+fn a_cluster_with_the_default_retention_gets_no_config_and_no_warning() {
+    let mut tiered = Tiered::start(1, &BACKUP);
+    tiered.fill("t", "1");
+    await_backup(&tiered, "", |it| stated(it, "t") == (0..30) && it["warnings"] == json!([]));
+    lose_disks(&mut tiered, &[1]);
+    let output = try_restore(&tiered, &format!("--yes --data {}", tiered.data(9).display()));
+    let options = printed_options(&output);
+    assert_eq!(options, format!("--data {} --remote {}", tiered.data(9).display(), tiered.store().display()));
+    assert_eq!(warnings(output), json!([]));
+    let node = start(&options);
+    assert!(!tool(&node, "configs --describe --broker-defaults").contains("log."));
+    tool(&node, "configs --alter --topic t --delete-config retention.ms");
+    await_expiry(&node, "t");
+}
