@@ -13,6 +13,7 @@ mod hangs;
 mod protocol;
 mod registry;
 mod released;
+mod released_14e39628;
 mod released_services;
 mod security;
 mod services;
