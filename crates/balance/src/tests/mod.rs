@@ -1,8 +1,8 @@
 //! Tests of plans and rounds against a model of a cluster.
 
 mod guards;
+mod histories;
 mod rules;
-mod simulation;
 mod steps;
 mod world;
 

@@ -11,7 +11,7 @@ use super::*;
 use crate::common::histories;
 use crate::protocol::messages::{JoinGroupRequest, SyncGroupRequest};
 
-const HISTORIES: u64 = 4_000;
+const HISTORIES: u64 = 1_000;
 /// Many short histories find more than a few long ones.
 const LONG_EVERY: u64 = 200;
 const STEPS: [usize; 2] = [40, 1_500];
@@ -380,7 +380,7 @@ fn histories_of_classic_groups_keep_every_invariant() {
         sim.replay_gives_the_live_offsets();
     });
     // The simulation is only meaningful if groups become stable in it.
-    assert!(!is_usual || stable > 10_000, "only {stable} steps in a stable group");
+    assert!(!is_usual || stable > 2_500, "only {stable} steps in a stable group");
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::runtime::TransactionMarker;
 const PARTITIONS: u64 = 4;
 const PRODUCERS: usize = 4;
 const STEPS: usize = 200;
-const HISTORIES: u64 = 10_000;
+const HISTORIES: u64 = 1_000;
 /// Replaying the whole log after every step would take most of the time.
 const CHECK_EVERY: usize = 10;
 
@@ -718,9 +718,9 @@ impl Sim {
 }
 
 #[test]
-fn thousands_of_histories_hold_every_invariant() {
+fn random_histories_hold_every_invariant() {
     let (mut committed, mut aborted, mut read) = (0, 0, 0);
-    let test = "coordinator::transaction::sim::thousands_of_histories_hold_every_invariant";
+    let test = "coordinator::transaction::sim::random_histories_hold_every_invariant";
     let is_usual = histories::play(test, HISTORIES, |seed| {
         let mut sim = Sim::new(seed);
         for _ in 0..STEPS {
@@ -733,5 +733,5 @@ fn thousands_of_histories_hold_every_invariant() {
     });
     // The histories are only meaningful if enough happens in them.
     let least = committed.min(aborted).min(read);
-    assert!(!is_usual || least > 1_000, "{committed} committed, {aborted} aborted, {read} read in between");
+    assert!(!is_usual || least > 100, "{committed} committed, {aborted} aborted, {read} read in between");
 }

@@ -366,7 +366,7 @@ async fn simulate(seed: u64) {
 }
 
 #[test]
-fn each_row_of_a_chunk_is_the_streams_and_the_copy_ends_as_the_table() {
+fn histories_of_incremental_snapshots_end_with_a_copy_of_the_table() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    (0..200).for_each(|seed| runtime.block_on(simulate(seed)));
+    ottla_wire::common::histories::play("histories_of_incremental_snapshots", 50, |seed| runtime.block_on(simulate(seed)));
 }

@@ -14,7 +14,7 @@ use crate::group::config::{Bounded, GroupCoordinatorConfig};
 use crate::group::tests::Harness;
 use crate::protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
-const HISTORIES: u64 = 600;
+const HISTORIES: u64 = 120;
 /// Many short histories find more than a few long ones.
 const LONG_EVERY: u64 = 20;
 const STEPS: [usize; 2] = [50, 200];

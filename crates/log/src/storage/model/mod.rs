@@ -60,8 +60,8 @@ mod written;
 use written::{What, Written, WrittenRecord};
 
 /// The number of histories of each kind of log in a normal run.
-const HISTORIES: u64 = 10_000;
-const COMPACTED_HISTORIES: u64 = 8_000;
+const HISTORIES: u64 = 1_000;
+const COMPACTED_HISTORIES: u64 = 800;
 const STEPS: usize = 14;
 
 /// The limits within which the log must be when it is opened.

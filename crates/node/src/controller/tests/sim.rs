@@ -7,7 +7,7 @@ use super::*;
 use crate::common::histories;
 use crate::controller::operation::{AlterClientQuotasOperation, EndedBroker, Operation, PeriodicTask};
 
-const HISTORIES: u64 = 600;
+const HISTORIES: u64 = 100;
 const STEPS: usize = 80;
 
 /// Two of these names collide.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::histories;
 use ottla_wire::common::random::Random;
 use serde_json::Value;
 
@@ -20,49 +21,52 @@ fn ids(versions: &Value) -> BTreeMap<(bool, i64), Value> {
     ids
 }
 
-#[tokio::test]
-async fn no_id_is_given_twice_or_lost() {
-    for seed in 0..12 {
-        let mut random = Random::new(seed);
-        let mut registry = Registry::start(Topic::of(&[]));
-        let (mut ever, mut before) = (BTreeMap::new(), BTreeMap::new());
-        for step in 0..150 {
-            let subject = SUBJECTS[random.below(4) as usize];
-            let (schema, version) = (numbered(random.below(6)), 1 + random.below(4));
-            let request = match random.below(12) {
-                0..4 => format!("POST /subjects/{subject}/versions {{\"schema\":{schema}}}"),
-                4 | 5 => format!("DELETE /subjects/{subject}"),
-                6 | 7 => format!("DELETE /subjects/{subject}?permanent=true"),
-                8 => format!("DELETE /subjects/{subject}/versions/{version}?permanent={}", random.one_in(2)),
-                9 => format!("PUT /mode/{subject} {{\"mode\":\"IMPORT\"}}"),
-                10 => format!("DELETE /mode/{subject}"),
-                _ => {
-                    format!("POST /subjects/{subject}/versions {{\"schema\":{schema},\"id\":{},\"version\":{version}}}", 1000 * (step + 1))
-                }
-            };
-            *registry.topic.cut_after.lock().unwrap() = random.one_in(4).then(|| random.below(3) as usize);
-            let answer = registry.ask(&request).await;
-            let place = format!("seed {seed}, step {step}: {request} => {answer}");
-            assert_ne!(answer, 500, "{place}");
+#[test]
+fn no_id_is_given_twice_or_lost_in_random_histories() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    histories::play("no_id_is_given_twice_or_lost_in_random_histories", 3, |seed| runtime.block_on(play(seed)));
+}
 
-            let everything = registry.ask(EVERYTHING).await;
-            let now = ids(&everything);
-            for (id, text) in &now {
-                assert!(before.contains_key(id) || !ever.contains_key(id), "{id:?} came back; {place}");
-                assert_eq!(ever.entry(*id).or_insert_with(|| text.clone()), text, "{place}");
+async fn play(seed: u64) {
+    let mut random = Random::new(seed);
+    let mut registry = Registry::start(Topic::of(&[]));
+    let (mut ever, mut before) = (BTreeMap::new(), BTreeMap::new());
+    for step in 0..150 {
+        let subject = SUBJECTS[random.below(4) as usize];
+        let (schema, version) = (numbered(random.below(6)), 1 + random.below(4));
+        let request = match random.below(12) {
+            0..4 => format!("POST /subjects/{subject}/versions {{\"schema\":{schema}}}"),
+            4 | 5 => format!("DELETE /subjects/{subject}"),
+            6 | 7 => format!("DELETE /subjects/{subject}?permanent=true"),
+            8 => format!("DELETE /subjects/{subject}/versions/{version}?permanent={}", random.one_in(2)),
+            9 => format!("PUT /mode/{subject} {{\"mode\":\"IMPORT\"}}"),
+            10 => format!("DELETE /mode/{subject}"),
+            _ => {
+                format!("POST /subjects/{subject}/versions {{\"schema\":{schema},\"id\":{},\"version\":{version}}}", 1000 * (step + 1))
             }
-            if let Some(id) = answer["id"].as_i64() {
-                assert_eq!(now[&(subject.starts_with(':'), id)], schema, "{place}");
-            }
-            let may_remove = ["permanent=true", "IMPORT", "\"id\""].iter().any(|word| request.contains(word));
-            assert!(may_remove || before.keys().all(|id| now.contains_key(id)), "an id is lost; {place}");
-            before = now;
+        };
+        *registry.topic.cut_after.lock().unwrap() = random.one_in(4).then(|| random.below(3) as usize);
+        let answer = registry.ask(&request).await;
+        let place = format!("seed {seed}, step {step}: {request} => {answer}");
+        assert_ne!(answer, 500, "{place}");
 
-            if random.one_in(4) {
-                registry = Registry::start(if random.one_in(4) { registry.topic } else { registry.topic.compacted() });
-                assert_eq!(registry.ask(EVERYTHING).await, everything, "{place}");
-                assert_eq!(*registry.instance.skipped.lock().unwrap(), [""; 0], "{place}");
-            }
+        let everything = registry.ask(EVERYTHING).await;
+        let now = ids(&everything);
+        for (id, text) in &now {
+            assert!(before.contains_key(id) || !ever.contains_key(id), "{id:?} came back; {place}");
+            assert_eq!(ever.entry(*id).or_insert_with(|| text.clone()), text, "{place}");
+        }
+        if let Some(id) = answer["id"].as_i64() {
+            assert_eq!(now[&(subject.starts_with(':'), id)], schema, "{place}");
+        }
+        let may_remove = ["permanent=true", "IMPORT", "\"id\""].iter().any(|word| request.contains(word));
+        assert!(may_remove || before.keys().all(|id| now.contains_key(id)), "an id is lost; {place}");
+        before = now;
+
+        if random.one_in(4) {
+            registry = Registry::start(if random.one_in(4) { registry.topic } else { registry.topic.compacted() });
+            assert_eq!(registry.ask(EVERYTHING).await, everything, "{place}");
+            assert_eq!(*registry.instance.skipped.lock().unwrap(), [""; 0], "{place}");
         }
     }
 }

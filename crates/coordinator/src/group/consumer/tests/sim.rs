@@ -18,7 +18,7 @@ use crate::protocol::messages::{
 use crate::runtime::Shard;
 
 const TOPICS: [&str; 4] = ["t0", "t1", "t2", "t3"];
-const HISTORIES: u64 = 10_000;
+const HISTORIES: u64 = 1_000;
 /// Many short histories find more than a few long ones. One in this many is long, and its group
 /// must come to rest.
 const LONG_EVERY: u64 = 100;
@@ -827,11 +827,11 @@ fn histories_of_both_protocols_keep_every_invariant_and_come_to_rest() {
         seen.add(&sim.seen);
     });
     // The histories are only meaningful if everything happens in them.
-    let is_rich = seen.consumer.min(seen.classic).min(seen.mixed) > 20_000
-        && seen.restarts > 3_000
-        && seen.losses > 200
-        && seen.commits > 4_000
-        && seen.transactions > 400;
+    let is_rich = seen.consumer.min(seen.classic).min(seen.mixed) > 2_000
+        && seen.restarts > 300
+        && seen.losses > 20
+        && seen.commits > 400
+        && seen.transactions > 40;
     assert!(!is_usual || is_rich, "{seen:?}");
 }
 

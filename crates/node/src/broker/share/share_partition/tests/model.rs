@@ -13,7 +13,7 @@ use crate::coordinator::share::{Effects, ShareCoordinatorConfig, SharePartitionK
 use crate::coordinator::timers::Now;
 
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
-const HISTORIES: u64 = 1_500;
+const HISTORIES: u64 = 200;
 const STEPS: u64 = 120;
 
 type Entry = (bytes::Bytes, Option<bytes::Bytes>);

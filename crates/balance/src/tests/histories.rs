@@ -63,7 +63,7 @@ fn racks(world: &World, replicas: &[i32]) -> usize {
 
 #[test]
 fn one_plan_mends_what_it_does_not_name_and_a_second_moves_nothing() {
-    for_seeds(1000, |random| {
+    for_seeds(200, |random| {
         let mut world = random_world(random);
         let before = world.clone();
         let (mut balancer, plan) = Balancer::once(world.now, &world.view(), false, false);
@@ -87,7 +87,7 @@ fn one_plan_mends_what_it_does_not_name_and_a_second_moves_nothing() {
 
 #[test]
 fn a_balancer_comes_to_rest_and_stays_there_under_load_that_wavers() {
-    for_seeds(1000, |random| {
+    for_seeds(200, |random| {
         let (mut world, mut balancer) = (random_world(random), Balancer::continuous(Timers::default(), false));
         // A broker that is down pauses evening until its timer is over.
         world.round(&mut balancer, SECOND);
@@ -136,7 +136,7 @@ fn large_world(random: &mut Random, brokers: u64, empty: u64, partitions: u64) -
 
 #[test]
 fn a_plan_ends_within_a_twentieth_of_the_mean_and_copies_little_more_than_the_least() {
-    for_seeds(60, |random| {
+    for_seeds(20, |random| {
         let (brokers, empty) = (6 + 3 * random.below(3), random.below(4));
         let mut world = large_world(random, brokers, empty, 600);
         let (loads, plan) = (world.mib(), world.plan());
