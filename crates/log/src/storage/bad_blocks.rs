@@ -4,7 +4,10 @@
 //! agree on what is readable even if the errors come and go.
 
 use std::ops::Range;
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+use crate::common::topic_partition::TopicPartition;
 
 /// The unit in which reads fail, and to which those that bypass the page cache must be aligned.
 pub(super) const BLOCK_BYTES: usize = 4096;
@@ -28,6 +31,16 @@ pub(super) fn blocks_of(bytes: Range<u64>) -> impl Iterator<Item = Range<u64>> {
 
 pub(super) fn overlap(a: &Range<u64>, b: &Range<u64>) -> bool {
     a.start < b.end && b.start < a.end
+}
+
+/// Returns what to do about a bad block in a segment in `dir`, while the broker is stopped.
+pub(super) fn advice(dir: &Path, topic_partition: &TopicPartition) -> String {
+    format!(
+        "If another replica has {topic_partition}, wait until it is the leader, then delete {} and start this broker, which copies \
+         the partition again. Only on the last replica, run ottla check --accept-loss {topic_partition} {}",
+        dir.display(),
+        dir.parent().unwrap_or(dir).display()
+    )
 }
 
 impl BadBlocks {

@@ -26,6 +26,7 @@ use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
 use crate::protocol::batch::{BatchError, BatchHeader, BatchView, DecompressionLimits};
 
+use super::bad_blocks;
 use super::checkpoint;
 use super::cut_records::CutRecords;
 use super::errors::StorageError;
@@ -342,9 +343,7 @@ impl<'a> Checker<'a> {
                 Err(error) if error.is_unreadable() => {
                     let mut problem = format!("{}; the log is not checked from offset {} on", error.reason, walk.next_offset);
                     if !is_metadata {
-                        problem += &format!(
-                            ". A running broker repairs it from another replica; if none has the records, use --accept-loss {topic_partition}"
-                        );
+                        problem += &format!(". {}", bad_blocks::advice(dir, &topic_partition));
                     }
                     self.found(&error.path, error.bad_block(), problem, Repair::None);
                     is_unreadable = true;

@@ -196,8 +196,17 @@ impl Log {
     /// from a missing entry.
     pub(super) fn load(options: LogOptions, is_start_known: bool) -> Result<Log, StorageError> {
         // A directory must not stay online without one of its logs.
-        let loaded =
-            Log::open_inner(&options, false, is_start_known).map_err(|error| if error.is_damage() { error.to_fatal() } else { error });
+        let loaded = Log::open_inner(&options, false, is_start_known).map_err(|error| {
+            let is_of_segment = error.path.extension().is_some_and(|extension| extension == "log");
+            if error.is_unreadable() && is_of_segment {
+                let advice = super::bad_blocks::advice(&options.dir, &options.topic_partition);
+                StorageError::new(&error.path, std::io::Error::other(format!("{}. {advice}", error.reason)))
+            } else if error.is_damage() {
+                error.to_fatal()
+            } else {
+                error
+            }
+        });
         options.dir_health.note(loaded)
     }
 

@@ -38,6 +38,10 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         let segment = Segment::open(&log.dir, base_offset, &config, 0, false, "")?;
         segment.set_end_offset(bases.get(n + 1).copied().unwrap_or(base_offset.saturating_add(i64::from(i32::MAX))));
         segment.has_lost_records()?;
+        if n + 1 == bases.len() && segment.has_bad_blocks() {
+            // Recovery cannot pass the block, so the end is still as the crash left it.
+            segment.survey_unclosed_end()?;
+        }
         let mut damage = segment.damage();
         let is_at_end = |damage: &mut Damage| n + 1 == bases.len() && damage.bytes.end == segment.size_bytes();
         if let Some(last) = damage.pop_if(is_at_end).filter(|_| segment.has_bad_blocks()) {

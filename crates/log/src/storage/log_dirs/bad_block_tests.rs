@@ -14,6 +14,7 @@ use crate::storage::cleaner::tests::{clean_within, committed};
 use crate::storage::fs::faults::{self, BadSector};
 use crate::storage::log::tests::{START_MS, plain_batch, produce, records_from};
 use crate::storage::log::{AppendOrigin, FetchIsolation};
+use crate::storage::padding::PIECE_BYTES;
 
 const BLOCK: u64 = 4096;
 const BATCHES: i64 = 150;
@@ -357,5 +358,34 @@ fn the_check_names_a_bad_block_and_its_loss_can_be_accepted() {
         let (lost, records) = (offsets_in(&sound, segment, &[block]), records_from(&replica.log(), 0, 9999, FetchIsolation::LogEnd));
         assert!(records.iter().map(|record| record.offset).eq((0..BATCHES).filter(|offset| !lost.contains(offset))));
         assert_eq!(replica.dirs.log(&tp(0)).map(|log| log.log_end_offset()), Some(BATCHES));
+    }
+}
+
+#[test]
+fn accepting_a_bad_block_that_stops_recovery_keeps_the_batches_after_it() {
+    let sound = filled();
+    let size = sound.log().all_segments()[2].size_bytes();
+    for (has_index, is_torn, is_padded) in (0..8).map(|case| (case & 1 > 0, case & 2 > 0, case & 4 > 0)) {
+        let case = format!("index {has_index}, torn {is_torn}, padded {is_padded}");
+        let replica = filled();
+        let (path, dir) = (replica.segment(2), replica.log().dir());
+        let Replica { dirs, node } = replica;
+        drop(dirs);
+        let (file, written) = (fs::open_for_writing(&path).expect("opened"), if is_torn { size - 850 } else { size });
+        file.set_len(written).expect("cut");
+        file.set_len(if is_padded { size.next_multiple_of(PIECE_BYTES) } else { written }).expect("padded");
+        let _bad = BadSector::new(&path, 3 * BLOCK);
+        let advice = format!("wait until it is the leader, then delete {} and start", dir.display());
+        if !has_index {
+            // The failed recovery empties the indexes.
+            let error = Log::load(LogOptions::new(&dir, tp(0), sound.log().config(), node.clock.clone()), false).err().expect("failed");
+            assert!(error.to_string().contains(&advice), "{error}");
+        }
+        assert!(findings(&dir).1.iter().any(|finding| finding.problem.contains(&advice)), "{case}");
+        assert_eq!(check::accept_loss::accept_loss(&findings(&dir).0).expect("accepted").len(), 1 + usize::from(is_torn), "{case}");
+        let dirs = node.start();
+        let (log, lost) = (dirs.log(&tp(0)).expect("online"), offsets_in(&sound, 2, &[3]));
+        let kept: Vec<i64> = records_from(&log, 0, 9999, FetchIsolation::LogEnd).iter().map(|record| record.offset).collect();
+        assert_eq!(kept, (0..BATCHES - i64::from(is_torn)).filter(|offset| !lost.contains(offset)).collect::<Vec<_>>(), "{case}");
     }
 }

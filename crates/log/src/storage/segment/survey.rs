@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::Segment;
-use super::walk::{Boundary, Walk, resume};
+use super::walk::{Boundary, Walk, last_batches, resume};
 use crate::storage::damage::{self, Damage, Spoils};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
@@ -186,6 +186,28 @@ impl Segment {
         let ends_soundly = at.position == end.position && known.last().is_none_or(|damage| damage.bytes.end < end.position);
         if ends_soundly && self.lacks_latest_timestamp(at.offset)? {
             self.add_lost_end(&mut known, at..end);
+        }
+        Ok(())
+    }
+
+    /// Narrows the damage at the end of a log that was not closed, and ignores its padding from now on.
+    /// A survey takes the last batches for damage if no index has them and they do not end with the file.
+    pub(in crate::storage) fn survey_unclosed_end(&self) -> Result<(), StorageError> {
+        let (mut known, end) = (self.damage.list(), self.end());
+        let Some(last) = known.last().filter(|damage| damage.bytes.end == end.position && !damage.bytes.is_empty()).cloned() else {
+            return Ok(());
+        };
+        let file = self.file()?;
+        let mut windows = [u64::MAX, 0].map(|bytes| self.window(&file, end.position, bytes));
+        let Some((sound, is_padded)) = last_batches(&mut windows, start_of(&last), end)? else { return Ok(()) };
+        self.damage.forget(&mut known, |damage| *damage == last);
+        if last.bytes.start < sound.start.position {
+            self.add_damage(&mut known, start_of(&last)..sound.start, last.problem);
+        }
+        if is_padded {
+            self.size.store(sound.end.position, Ordering::Release);
+        } else {
+            self.add_damage(&mut known, sound.end..end, "the last batch is incomplete".to_owned());
         }
         Ok(())
     }

@@ -1,8 +1,12 @@
 //! Walks over the batches of a segment and verifies each: its header, its checksum, and the order of
 //! its offsets, which no checksum covers. Finds where sound batches go on after bytes that fail.
 
-use crate::protocol::batch::{BATCH_OVERHEAD, BatchHeader, HEADER_SIZE_UP_TO_MAGIC};
+use std::ops::Range;
+
+use crate::protocol::batch::{BATCH_OVERHEAD, BatchHeader, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD};
+use crate::storage::bad_blocks::block_at;
 use crate::storage::errors::StorageError;
+use crate::storage::padding::may_be_padding;
 use crate::storage::scan::Window;
 
 /// A batch's checksum covers everything from this byte on.
@@ -118,6 +122,45 @@ impl<'w, 'f> Walk<'w, 'f> {
         self.doubts_first |= first_end.is_some_and(|at| at.position == self.end.position && at.offset < self.end.offset);
         Ok(Ok(verified))
     }
+}
+
+/// Returns the sound batches after a fault `at` that are the last ones of a file that was not closed:
+/// only zeroes or a partly written batch follow them. The flag says whether it is zeroes. The two windows
+/// are on the same file.
+pub(super) fn last_batches(
+    [window, ahead]: &mut [Window<'_>; 2],
+    at: Boundary,
+    end: Boundary,
+) -> Result<Option<(Range<Boundary>, bool)>, StorageError> {
+    let mut zeroes_from = end.position;
+    while zeroes_from > at.position {
+        let from = block_at(zeroes_from - 1).start.max(at.position);
+        let (bytes, None) = ahead.readable_bytes(from, (zeroes_from - from) as usize)? else { break };
+        zeroes_from = from + bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1);
+        if zeroes_from > from {
+            break;
+        }
+    }
+    if zeroes_from == at.position {
+        return Ok(Some((at..at, true)));
+    }
+    let mut found = None;
+    let first = resume(window, at, end, |_, position| {
+        let mut walk = Walk::new(ahead, Boundary { position, ..at }, end);
+        let (is_passed, next) = (walk.step(0)?.is_ok(), walk.at);
+        if !is_passed || walk.step(u64::MAX)?.is_ok() {
+            return Ok(false);
+        }
+        // A batch in a record's value is followed by a zero too, the count of the record's headers.
+        let is_padding = may_be_padding(next.position, end.position) || end.position - next.position >= BATCH_OVERHEAD as u64;
+        let is_zeroes = next.position >= zeroes_from && is_padding;
+        let (bytes, _) = ahead.readable_bytes(next.position, LOG_OVERHEAD)?;
+        let length = bytes.strip_prefix(&next.offset.to_be_bytes()).and_then(|length| length.try_into().ok()).map(u32::from_be_bytes);
+        let is_torn = length.is_some_and(|length| next.position + LOG_OVERHEAD as u64 + u64::from(length) >= zeroes_from);
+        found = (is_zeroes || is_torn).then_some((next, is_zeroes));
+        Ok(found.is_some())
+    })?;
+    Ok(found.map(|(next, is_zeroes)| (first..next, is_zeroes)))
 }
 
 /// Returns the first boundary after a fault `at` from which sound batches go on, or `end`.
