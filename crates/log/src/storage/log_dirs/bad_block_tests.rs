@@ -378,7 +378,7 @@ fn accepting_a_bad_block_that_stops_recovery_keeps_the_batches_after_it() {
         let advice = format!("wait until it is the leader, then delete {} and start", dir.display());
         if !has_index {
             // The failed recovery empties the indexes.
-            let error = Log::load(LogOptions::new(&dir, tp(0), sound.log().config(), node.clock.clone()), false).err().expect("failed");
+            let error = Log::load(LogOptions::new(&dir, tp(0), sound.log().config(), node.clock.clone()), false).expect_err("failed");
             assert!(error.to_string().contains(&advice), "{error}");
         }
         assert!(findings(&dir).1.iter().any(|finding| finding.problem.contains(&advice)), "{case}");
