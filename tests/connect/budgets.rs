@@ -9,8 +9,11 @@ use ottla::connect::{
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_support::http::http;
+use test_support::process::Process;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Process, Worker, eventually, http, wait_for_lines};
+use crate::fixture::{Broker, Worker, wait_for_lines};
 use crate::scripted::Stage;
 
 fn sink(file: &Path, tasks: usize) -> Value {
@@ -173,7 +176,7 @@ impl OwnWorker {
         let mut command = Command::new(std::env::current_exe().expect("this program"));
         command.args(["--exact", std::thread::current().name().expect("the test's name"), "--nocapture"]);
         command.env(ARGUMENTS, format!("--bootstrap-server {} --port 0{overrides}", broker.address)).env("TOKIO_WORKER_THREADS", threads);
-        let (process, url) = Process::start(command.current_dir(dir).env("KAFKA_LOG", "off").stdin(Stdio::null()), "connect ready on ");
+        let (process, url) = Process::try_start(command.current_dir(dir).env("KAFKA_LOG", "off").stdin(Stdio::null()), "connect ready on ");
         OwnWorker { process, url: url.unwrap_or_default() }
     }
 
@@ -186,7 +189,7 @@ impl OwnWorker {
     fn await_task(&self, name: &str, state: &str) -> Value {
         let task = || Some(http(&self.url, "GET", &format!("/connectors/{name}/status"), &[], None)?.1["tasks"][0].clone());
         let is_here = |task: &Value| task["worker_id"].as_str().is_some_and(|id| self.url.ends_with(id));
-        eventually(&format!("{name} is {state}"), || task().filter(|task| task["state"] == state && is_here(task)))
+        eventually(format!("{name} is {state}"), || task().filter(|task| task["state"] == state && is_here(task)))
     }
 }
 
@@ -214,13 +217,13 @@ fn is_set_aside_for(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path, 
 #[test]
 #[cfg(target_os = "linux")]
 fn a_connector_that_aborts_twice_is_set_aside_until_it_is_restarted() {
-    is_set_aside_for("abort", "it aborted", |process, _, _| process.await_end());
+    is_set_aside_for("abort", "it aborted", |process, _, _| _ = process.await_end());
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn a_connector_whose_stack_overflows_twice_is_set_aside() {
-    is_set_aside_for("overflow", "it aborted", |process, _, _| process.await_end());
+    is_set_aside_for("overflow", "it aborted", |process, _, _| _ = process.await_end());
 }
 
 #[test]

@@ -6,8 +6,12 @@ use std::process::Command;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_support::http::http;
+use test_support::process::Process;
+use test_support::programs::{ottla, output_of};
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Process, Worker, eventually, http, ottla, output_of, wait_for_lines};
+use crate::fixture::{Broker, Worker, wait_for_lines};
 
 const READY: &str = "connect ready on ";
 
@@ -42,7 +46,7 @@ fn a_worker_needs_no_file_of_its_own_and_keeps_its_connectors() {
     assert_eq!(first.end(Signal::TERM), Some(0));
     std::fs::write(dir.path().join("in"), "a\nb\nc\n").expect("written");
     let (_second, url) = start(&["sink.json"]);
-    assert!(url.is_some_and(|url| url.starts_with("http://localhost:")));
+    assert!(url.starts_with("http://localhost:"));
     assert_eq!(wait_for_lines(&dir.path().join("out"), 3), ["a", "b", "c"]);
 }
 
@@ -115,7 +119,7 @@ fn a_worker_that_cannot_start_says_why_and_creates_no_topic() {
 fn serve_runs_a_worker_beside_several_nodes() {
     let mut serve = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--nodes", "2", "--with", "connect"]);
     let (mut process, url) = Process::start(serve.env("KAFKA_LOG", "off"), READY);
-    assert_eq!(http(&url.expect("it is ready"), "GET", "/connectors", &[], None), Some((200, json!([]))));
+    assert_eq!(http(&url, "GET", "/connectors", &[], None), Some((200, json!([]))));
     assert_eq!(process.end(Signal::TERM), Some(0));
 }
 
@@ -125,7 +129,7 @@ fn the_worker_of_a_secure_node_needs_tls_and_a_login_and_its_tasks_have_both() {
     write_pipeline(dir.path());
     let mut serve = ottla(&["serve", "--data", "data", "--listen", "127.0.0.1:0", "--secure", "--with", "connect"]);
     let (_process, url) = Process::start(serve.current_dir(&dir).env("KAFKA_LOG", "off"), READY);
-    let (url, admin) = (url.expect("it is ready"), dir.path().join("data-certificates/users/admin"));
+    let admin = dir.path().join("data-certificates/users/admin");
     assert_eq!(http(&url, "GET", "/connectors", &[], None).expect("a response").1["message"], "This port needs TLS: use https");
     let client = std::fs::read_to_string(admin.join("client.properties")).expect("the administrator's file");
     let password = client.split_once("password=\"").and_then(|(_, rest)| rest.split('"').next()).expect("a password");

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Worker, eventually, lines_of};
+use crate::fixture::{Broker, Worker, lines_of};
 
 fn config(root: &Path, more: Value) -> Value {
     let mut config = json!({
@@ -36,7 +37,7 @@ fn files(folder: &Path) -> Vec<String> {
 }
 
 fn wait_for_files(root: &Path, expected: &[&str]) {
-    eventually(&format!("the files are {expected:?}"), || (files(root) == expected).then_some(()));
+    eventually(format!("the files are {expected:?}"), || (files(root) == expected).then_some(()));
 }
 
 #[test]

@@ -8,8 +8,10 @@ use std::process::Command;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::programs::{ottla, output_of};
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Worker, eventually, ottla, output_of};
+use crate::fixture::{Broker, Worker};
 
 /// Two files, each followed by a source that has its name and writes to a topic of that name.
 struct Sources {

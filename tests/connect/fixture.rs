@@ -1,88 +1,18 @@
 //! What the tests share: a broker, workers, and requests to their REST API.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
-use serde_json::{Value, json};
+use rustix::process::Signal;
+use serde_json::Value;
 use tempfile::TempDir;
+use test_support::http::http;
+use test_support::process::Process;
+use test_support::programs::{self, ottla, output_of};
+use test_support::wait::{TIMEOUT, eventually};
 
-/// Long enough that only a hang reaches it.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) const STRINGS: &str = "org.apache.kafka.connect.storage.StringConverter";
-
-/// Returns `ottla` with these arguments. It reads no profile of the user who runs the tests.
-pub(crate) fn ottla(words: &[&str]) -> Command {
-    crate::watchdog::watch();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
-    command.args(words).env("XDG_CONFIG_HOME", "/nonexistent").stdin(Stdio::null());
-    command
-}
-
-/// Runs a command that must succeed, and returns its standard output.
-pub(crate) fn output_of(command: &mut Command) -> String {
-    checked(command.output().expect("it runs"))
-}
-
-fn checked(output: Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-/// A server that is killed when it is dropped.
-pub(crate) struct Process(Child);
-
-impl Process {
-    pub(crate) fn spawn(command: &mut Command) -> Process {
-        Process(command.spawn().expect("it starts"))
-    }
-
-    /// Runs a command, and waits for a line that has `words`. Returns the address after them.
-    pub(crate) fn start(command: &mut Command, words: &'static str) -> (Process, Option<String>) {
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");
-        let stdout = child.stdout.take().expect("a piped stdout");
-        let (sender, receiver) = mpsc::channel();
-        std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                if let Some((_, rest)) = line.split_once(words) {
-                    let _ = sender.send(rest.split([' ', ',']).next().unwrap_or_default().to_owned());
-                }
-            }
-        });
-        (Process(child), receiver.recv_timeout(PATIENCE).ok())
-    }
-
-    /// After SIGSTOP it waits until the process has stopped, because its threads run on for a moment.
-    pub(crate) fn signal(&self, signal: Signal) {
-        let pid = Pid::from_child(&self.0);
-        kill_process(pid, signal).expect("signalled");
-        if signal == Signal::STOP {
-            waitid(WaitId::Pid(pid), WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).expect("stopped");
-        }
-    }
-
-    #[cfg(target_os = "linux")]
-    pub(crate) fn await_end(&mut self) {
-        eventually("the process ends", || self.0.try_wait().expect("a status"));
-    }
-
-    /// Sends a signal that ends the process, and returns its exit code.
-    pub(crate) fn end(&mut self, signal: Signal) -> Option<i32> {
-        self.signal(signal);
-        self.0.wait().expect("ended").code()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 pub(crate) struct Broker {
     pub(crate) process: Process,
@@ -98,11 +28,9 @@ impl Broker {
 
     /// `properties` are `KEY=VALUE`.
     pub(crate) fn with(properties: &[&str]) -> Broker {
-        let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0"]);
-        command.args(properties.iter().flat_map(|property| ["--override", property]));
-        command.args(["--override", "group.initial.rebalance.delay.ms=0", "--override", "group.min.session.timeout.ms=100"]);
-        let (process, address) = Process::start(command.env("KAFKA_LOG", "error"), " ready on ");
-        Broker { process, address: address.expect("the broker says that it is ready") }
+        let quick = ["group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=100"];
+        let broker = test_support::broker::Broker::with_properties(properties.iter().chain(&quick));
+        Broker { address: broker.address.to_string(), process: broker.process }
     }
 
     /// Runs a tool, such as `["topics", "--list"]`, on this broker, and returns its output.
@@ -113,17 +41,15 @@ impl Broker {
     /// Writes a record without a key for each value.
     pub(crate) fn produce(&self, topic: &str, values: &[&str]) {
         let mut command = ottla(&["console-producer", "--bootstrap-server", &self.address, "--topic", topic]);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
         let lines: String = values.iter().map(|value| format!("{value}\n")).collect();
-        child.stdin.take().expect("a piped stdin").write_all(lines.as_bytes()).expect("written");
-        checked(child.wait_with_output().expect("it ends"));
+        output_of(command.stdin(programs::input(lines.as_bytes())));
     }
 
     /// Waits for the first `count` committed records of a topic, and returns their values.
     pub(crate) fn consume(&self, topic: &str, count: usize) -> Vec<String> {
-        let (count, patience) = (count.to_string(), PATIENCE.as_millis().to_string());
+        let (count, timeout) = (count.to_string(), TIMEOUT.as_millis().to_string());
         let from = ["console-consumer", "--topic", topic, "--from-beginning", "--isolation-level", "read_committed"];
-        self.tool(&[&from[..], &["--max-messages", &count, "--timeout-ms", &patience]].concat()).lines().map(str::to_owned).collect()
+        self.tool(&[&from[..], &["--max-messages", &count, "--timeout-ms", &timeout]].concat()).lines().map(str::to_owned).collect()
     }
 }
 
@@ -174,7 +100,7 @@ impl Worker {
     fn launch(dir: &Path) -> (Process, String) {
         let log = std::fs::File::options().create(true).append(true).open(dir.join("log")).expect("a log");
         let mut command = ottla(&["connect", "worker.properties"]);
-        let (process, url) = Process::start(command.current_dir(dir).env("KAFKA_LOG", "info").stderr(log), "connect ready on ");
+        let (process, url) = Process::try_start(command.current_dir(dir).env("KAFKA_LOG", "info").stderr(log), "connect ready on ");
         (process, url.unwrap_or_else(|| panic!("the worker is not ready:\n{}", lines_of(&dir.join("log")).join("\n"))))
     }
 
@@ -220,7 +146,7 @@ impl Worker {
         let began = Instant::now();
         eventually(name, || {
             let (code, status) = self.call("GET", &format!("/connectors/{name}/status"), None);
-            assert!(began.elapsed() < PATIENCE / 2, "the status of {name} stays {status}");
+            assert!(began.elapsed() < TIMEOUT / 2, "the status of {name} stays {status}");
             (code == 200 && condition(&status)).then_some(status)
         })
     }
@@ -246,23 +172,6 @@ impl Drop for Worker {
     }
 }
 
-/// Sends one request without TLS. `headers` are whole lines, such as `Accept: */*`, and replace
-/// the usual ones of the same name. Returns `None` if no response arrives.
-pub(crate) fn http(url: &str, method: &str, path: &str, headers: &[&str], body: Option<&Value>) -> Option<(u16, Value)> {
-    let address = url.split_once("://")?.1;
-    let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
-    let body = body.map(Value::to_string).unwrap_or_default();
-    let usual = format!("Host: {address}\nConnection: close\nContent-Type: application/json\nContent-Length: {}", body.len());
-    let is_replaced = |line: &str| headers.iter().any(|own| own.split(':').next() == line.split(':').next());
-    let headers: Vec<&str> = usual.lines().filter(|line| !is_replaced(line)).chain(headers.iter().copied()).collect();
-    stream.write_all(format!("{method} {path} HTTP/1.1\r\n{}\r\n\r\n{body}", headers.join("\r\n")).as_bytes()).ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).ok()?;
-    let (head, body) = response.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, serde_json::from_str(body).unwrap_or_else(|_| json!(body))))
-}
-
 /// Returns the value of a worker's metric, such as `task_failures_total{connector="c",task="0"}`.
 pub(crate) fn metric(url: &str, series: &str) -> Option<f64> {
     let (_, text) = http(url, "GET", "/metrics", &[], None)?;
@@ -276,17 +185,5 @@ pub(crate) fn lines_of(file: &Path) -> Vec<String> {
 
 /// Waits until a file has at least `count` lines, and returns all that it has.
 pub(crate) fn wait_for_lines(file: &Path, count: usize) -> Vec<String> {
-    eventually(&format!("{} has {count} lines", file.display()), || Some(lines_of(file)).filter(|lines| lines.len() >= count))
-}
-
-/// Waits until `attempt` returns something.
-pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(result) = attempt() {
-            return result;
-        }
-        assert!(began.elapsed() < PATIENCE, "waited too long until {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    eventually(format!("{} has {count} lines", file.display()), || Some(lines_of(file)).filter(|lines| lines.len() >= count))
 }

@@ -4,8 +4,9 @@ use rusqlite::Connection;
 use rusqlite::types::Value as Cell;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Worker, eventually};
+use crate::fixture::{Broker, Worker};
 
 const JSON: &str = "value.converter=org.apache.kafka.connect.json.JsonConverter";
 
@@ -33,7 +34,7 @@ fn expect(database: &Connection, query: &str, expected: &[&str]) {
         Cell::Text(text) => text,
         Cell::Blob(bytes) => format!("{bytes:?}"),
     };
-    eventually(&format!("{query} has {expected:?}"), || {
+    eventually(format!("{query} has {expected:?}"), || {
         let mut statement = database.prepare(query).ok()?;
         let width = statement.column_count();
         let rows = statement.query_map([], |row| Ok((0..width).map(|at| text(row.get_unwrap(at))).collect::<Vec<_>>().join("|"))).ok()?;

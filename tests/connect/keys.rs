@@ -1,8 +1,11 @@
 //! Configs and variables as people have them for Java: old names, idle keys, and the advice on them.
 
 use serde_json::{Map, Value, json};
+use test_support::process::Process;
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Process, STRINGS, Worker, eventually, lines_of, ottla};
+use crate::fixture::{Broker, STRINGS, Worker, lines_of};
 
 type Config = Map<String, Value>;
 
@@ -159,8 +162,7 @@ fn the_variables_of_debeziums_image_start_a_worker() {
         ("CONNECT_REST_EXTENSION_CLASSES", "io.debezium.kcrestextension.DebeziumConnectRestExtension"),
         ("KAFKA_LOG", "error"),
     ]);
-    let (_worker, url) = Process::start(&mut command, "connect ready on ");
-    assert!(url.is_some());
+    Process::start(&mut command, "connect ready on ");
     let topics = broker.tool(&["topics", "--list"]);
     assert!(["my-configs", "my-offsets", "connect-status"].iter().all(|topic| topics.contains(topic)), "{topics}");
 }

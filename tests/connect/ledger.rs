@@ -6,8 +6,10 @@ use ottla::connect::Context;
 use ottla_connect_api::internal::{Discrepancy, SnapshotProgress};
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_support::programs::{ottla, output_of};
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Worker, eventually, ottla, output_of};
+use crate::fixture::{Broker, Worker};
 use crate::scripted::Stage;
 
 /// A row whose field `credit` has the default 100.

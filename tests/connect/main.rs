@@ -19,5 +19,3 @@ mod scripted;
 mod sink_tasks;
 mod source_tasks;
 mod test_plugins;
-#[path = "../support/watchdog.rs"]
-mod watchdog;

@@ -6,8 +6,12 @@ use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
+use test_support::http::http;
+use test_support::process::Process;
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Process, Worker, eventually, http, lines_of, ottla};
+use crate::fixture::{Broker, Worker, lines_of};
 
 const QUICK: &str = "clusters=A,B\nA->B.enabled=true\nsync.group.offsets.enabled=true\nsync.group.offsets.interval.seconds=0\n\
                      emit.checkpoints.interval.seconds=0\nrefresh.topics.interval.seconds=0\nrefresh.groups.interval.seconds=0\n\
@@ -35,7 +39,7 @@ impl Mirror {
         let mut command = ottla(&["connect-mirror-maker", "mm2.properties", "--clusters", "B"]);
         let (process, flows) =
             Process::start(command.current_dir(&self.dir).env("KAFKA_LOG", "info").stderr(log), "mirror-maker ready for ");
-        assert_eq!(flows.as_deref(), Some("A->B"));
+        assert_eq!(flows, "A->B");
         process
     }
 
@@ -64,14 +68,14 @@ impl Mirror {
     /// Waits until a metric whose labels include these has a value that passes.
     fn wait_for_metric(&self, name: &str, labels: &str, passes: impl Fn(f64) -> bool) {
         let is_wanted = |line: &&str| line.starts_with(&format!("kafka_connect_{name}{{flow=\"A->B\"")) && line.contains(labels);
-        eventually(&format!("{name} with {labels}"), || {
+        eventually(format!("{name} with {labels}"), || {
             self.get("/metrics").1.lines().find(is_wanted)?.rsplit(' ').next()?.parse().ok().filter(|value| passes(*value))
         });
     }
 
     /// Waits until a group of B would read this value of `A.t` next.
     fn wait_for_next(&self, group: &str, value: &str) {
-        eventually(&format!("{group} is before {value}"), || {
+        eventually(format!("{group} is before {value}"), || {
             let offset = committed(&self.b, group)?.to_string();
             let from = ["console-consumer", "--topic", "A.t", "--partition", "0", "--offset", &offset, "--timeout-ms", "1000"];
             (self.b.tool(&[&from[..], &["--max-messages", "1", "--isolation-level", "read_committed"]].concat()).trim() == value)

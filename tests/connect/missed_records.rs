@@ -3,8 +3,10 @@
 
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use serde_json::{Value, json};
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Worker, eventually, ottla, wait_for_lines};
+use crate::fixture::{Broker, Worker, wait_for_lines};
 
 const LONG_AGO: i64 = 1_000_000_000_000;
 

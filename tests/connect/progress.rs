@@ -3,8 +3,10 @@
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::connect::ConnectError;
 use serde_json::{Value, json};
+use test_support::programs::{ottla, output_of};
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Worker, eventually, metric, ottla, output_of};
+use crate::fixture::{Broker, Worker, metric};
 use crate::scripted::{Stage, Step, batch};
 
 const LONG_AGO: i64 = 1_000_000_000_000;

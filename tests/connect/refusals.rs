@@ -4,8 +4,9 @@ use std::io::Write;
 
 use ottla::connect::{ConnectError, Data, Record};
 use serde_json::json;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Worker, eventually, metric};
+use crate::fixture::{Broker, Worker, metric};
 use crate::scripted::{Stage, Step, batch};
 
 #[test]

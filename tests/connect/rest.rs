@@ -3,8 +3,10 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use test_support::http::http;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Worker, eventually, http, wait_for_lines};
+use crate::fixture::{Broker, Worker, wait_for_lines};
 
 fn sink(file: &str) -> Value {
     json!({"connector.class": "FileStreamSink", "topics": "in", "file": file})

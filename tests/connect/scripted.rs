@@ -11,9 +11,11 @@ use ottla::connect::{
 use ottla_connect::{Server, Settings};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::http::http;
+use test_support::wait::eventually;
 use tokio::runtime::Runtime;
 
-use crate::fixture::{Broker, STRINGS, eventually, http};
+use crate::fixture::{Broker, STRINGS};
 
 /// Decides about the values of a `put`. Those that it neither rejects nor refuses are written.
 pub(crate) type Judge = Box<dyn FnMut(&[String]) -> Result<Vec<Rejection>> + Send>;

@@ -4,8 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use ottla::connect::{ConnectError, Rejection};
 use serde_json::json;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Worker, eventually, lines_of, wait_for_lines};
+use crate::fixture::{Broker, Worker, lines_of, wait_for_lines};
 use crate::scripted::{Judge, Stage};
 
 fn refuses_batches_with_bad() -> Judge {

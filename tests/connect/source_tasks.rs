@@ -2,8 +2,8 @@
 
 use ottla::connect::{ConnectError, Written};
 use serde_json::json;
+use test_support::wait::eventually;
 
-use crate::fixture::eventually;
 use crate::scripted::{Stage, Step, batch};
 
 const EXACTLY_ONCE: [(&str, &str); 2] = [("group.id", "g"), ("exactly.once.source.support", "enabled")];

@@ -5,8 +5,12 @@ use std::path::Path;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_support::http::http;
+use test_support::process::Process;
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Process, Worker, eventually, http, lines_of, ottla};
+use crate::fixture::{Broker, Worker, lines_of};
 
 /// Starts a worker that has these connectors and prints to the file `out`. Returns its URL too.
 fn start(broker: &Broker, out: &Path) -> (Process, String) {

@@ -1,9 +1,10 @@
 //! Ad-hoc queries on the SQL page: who answers them, what they show and hide, and their limits.
 
 use serde_json::{Value, json};
+use test_support::programs::ottla;
 
 use crate::examples::{MARKUP, SECRET, record_schema};
-use crate::fixture::{Browser, Process, closed_address, ottla};
+use crate::fixture::{Browser, Process, closed_address};
 
 const README: &str = "SELECT id, amount FROM orders WHERE amount < 100";
 const WAITING: &str = "waiting for other queries to end";

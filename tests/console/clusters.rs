@@ -4,9 +4,11 @@ use std::path::Path;
 
 use ottla_console::Kind;
 use serde_json::json;
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
 use crate::examples::{SECRET, admin_file, guarded, password_in};
-use crate::fixture::{Browser, Process, eventually, ottla};
+use crate::fixture::{Browser, Process};
 
 fn create_profile(home: &Path, words: &[&str]) {
     let output = ottla(&["profile", "create"]).args(words).env("XDG_CONFIG_HOME", home).output().expect("it runs");

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use ottla_console::{Kind, ROUTES, Route};
 use serde_json::{Value, json};
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
-use crate::fixture::{Browser, Ksql, Process, eventually, ottla};
+use crate::fixture::{Browser, Ksql, Process};
 
 /// No answer, command or log line may have it.
 pub(crate) const SECRET: &str = "hunter2";

@@ -4,38 +4,17 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::security::tls::ClientTls;
 use ottla::security::transport::TlsStream;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::programs::{ottla, output_of};
+use test_support::wait::{TIMEOUT, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-/// Long enough that only a hang reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Returns `ottla` with these arguments. It reads no profile of the user who runs the tests.
-pub(crate) fn ottla(words: &[&str]) -> Command {
-    crate::watchdog::watch();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
-    command.args(words).env("XDG_CONFIG_HOME", "/nonexistent").stdin(Stdio::null());
-    command
-}
-
-pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(result) = attempt() {
-            return result;
-        }
-        assert!(began.elapsed() < PATIENCE, "waited too long until {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
 
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(future)
@@ -50,7 +29,7 @@ pub(crate) fn closed_address() -> (SocketAddr, (TcpListener, TcpStream)) {
 
 /// A server in a folder of its own. It is killed when it is dropped.
 pub(crate) struct Process {
-    pub(crate) child: Child,
+    pub(crate) child: test_support::process::Process,
     pub(crate) folder: TempDir,
 }
 
@@ -58,7 +37,7 @@ impl Process {
     pub(crate) fn start(command: &mut Command) -> Process {
         let folder = tempfile::tempdir().expect("a folder");
         let [out, log] = ["out", "log"].map(|name| File::create(folder.path().join(name)).expect("a file"));
-        Process { child: command.current_dir(&folder).stdout(out).stderr(log).spawn().expect("it starts"), folder }
+        Process { child: test_support::process::Process::spawn(command.current_dir(&folder).stdout(out).stderr(log)), folder }
     }
 
     /// Starts a broker whose groups begin at once.
@@ -73,7 +52,7 @@ impl Process {
 
     /// Waits for the line that begins with `name`, and returns the address in it.
     pub(crate) fn address(&self, name: &str) -> String {
-        eventually(&format!("{name} is ready"), || {
+        eventually(format!("{name} is ready"), || {
             let out = self.read("out");
             let line =
                 out.split_inclusive('\n').find(|line| line.starts_with(name) && line.contains(" ready on ") && line.ends_with('\n'))?;
@@ -87,9 +66,7 @@ impl Process {
 
     /// Runs a tool on this broker, and returns its output.
     pub(crate) fn tool(&self, words: &[&str]) -> String {
-        let output = ottla(words).args(["--bootstrap-server", &self.broker()]).output().expect("it runs");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        output_of(ottla(words).args(["--bootstrap-server", &self.broker()]))
     }
 
     /// Writes values in a transaction, which `commits` ends or leaves open.
@@ -113,8 +90,6 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
         if std::thread::panicking() {
             let _ = writeln!(std::io::stderr(), "{}", self.read("log").lines().rev().take(5).collect::<Vec<_>>().join("\n"));
         }
@@ -204,7 +179,7 @@ impl Browser {
 
     fn connect(&self, request: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).expect("connected");
-        stream.set_read_timeout(Some(PATIENCE)).expect("set");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("set");
         stream.write_all(request.as_bytes()).expect("sent");
         stream
     }

@@ -1,8 +1,10 @@
 //! What the pages say about groups that are behind.
 
 use serde_json::json;
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
-use crate::fixture::{Browser, Process, eventually, ottla};
+use crate::fixture::{Browser, Process};
 
 /// Creates a topic with three records, and a group of its name that has read none.
 fn behind(serve: &Process, browser: &Browser, name: &str) {

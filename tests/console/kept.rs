@@ -1,9 +1,11 @@
 //! The topics and groups that services keep for themselves.
 
 use serde_json::{Value, json};
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
 use crate::examples::SECRET;
-use crate::fixture::{Browser, Process, eventually, ottla};
+use crate::fixture::{Browser, Process};
 
 const COMMANDS: &str = "_confluent-ksql-default__command_topic";
 

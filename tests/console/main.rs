@@ -15,5 +15,3 @@ mod records;
 mod rules;
 mod serving;
 mod tiered;
-#[path = "../support/watchdog.rs"]
-mod watchdog;

@@ -3,9 +3,11 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
 use crate::examples::{MARKUP, SECRET, Stage, admin_file, guarded, password_in, record_schema};
-use crate::fixture::{Browser, Process, closed_address, eventually, ottla};
+use crate::fixture::{Browser, Process, closed_address};
 
 fn names(list: &Value) -> Vec<&str> {
     list["rows"].as_array().expect("rows").iter().filter_map(|row| row["name"].as_str()).collect()

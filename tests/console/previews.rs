@@ -5,9 +5,11 @@ use std::net::TcpStream;
 
 use ottla_console::Kind;
 use serde_json::{Value, json};
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
 use crate::examples::{Stage, guarded};
-use crate::fixture::{Browser, Process, closed_address, eventually, ottla};
+use crate::fixture::{Browser, Process, closed_address};
 
 /// Sends the registry what the console has no route for.
 fn tell_registry(serve: &Process, line: &str, body: Value) {

@@ -2,9 +2,10 @@
 
 use ottla::client::producer::partition_for_key;
 use serde_json::{Value, json};
+use test_support::programs::ottla;
 
 use crate::examples::record_schema;
-use crate::fixture::{Browser, Process, ottla};
+use crate::fixture::{Browser, Process};
 
 /// The partitions, of six, of `user-0` and so on: by Python's `zlib.crc32`, as librdkafka has them.
 const BY_CRC32: [i32; 11] = [2, 2, 4, 0, 3, 3, 3, 3, 0, 0, 4];

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::common::random::Random;
 use serde_json::{Value, json};
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
 use crate::examples::{Stage, record_schema};
-use crate::fixture::{Browser, Process, block_on, eventually, ottla};
+use crate::fixture::{Browser, Process, block_on};
 
 fn start(topic: &str, partitions: i32) -> (Process, Browser) {
     let serve = Process::serve(&["--ephemeral", "--with", "schema-registry,ui"]);

@@ -4,9 +4,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_console::{Kind, ROUTES};
 use serde_json::{Value, json};
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
 use crate::examples::{MARKUP, SECRET, Stage, acl, admin_file, example, fill, guarded, password_in};
-use crate::fixture::{Browser, Ksql, Process, eventually, ottla};
+use crate::fixture::{Browser, Ksql, Process};
 
 fn with(mut request: Value, field: &str, value: impl Into<Value>) -> Value {
     request[field] = value.into();

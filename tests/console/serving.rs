@@ -6,9 +6,11 @@ use std::net::TcpListener;
 use ottla_console::Kind;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
+use test_support::programs::ottla;
+use test_support::wait::eventually;
 
 use crate::examples::guarded;
-use crate::fixture::{Browser, Process, eventually, ottla};
+use crate::fixture::{Browser, Process};
 
 #[test]
 fn it_asks_the_cluster_nothing_without_a_visitor() {

@@ -1,8 +1,9 @@
 //! What the pages say about a tiered topic.
 
 use serde_json::json;
+use test_support::wait::eventually;
 
-use crate::fixture::{Browser, Process, eventually};
+use crate::fixture::{Browser, Process};
 
 #[test]
 fn a_topic_shows_what_its_bucket_has_and_lacks() {

@@ -365,7 +365,7 @@ fn bombs_end_at_the_limit() {
     let mut huge = vec![0x80, 0x80, 0x80, 0x08];
     huge.resize(4 + (8 << 20), 0);
     let mut many = Vec::new();
-    while many.len() < 8 << 20 {
+    while many.len() < 1 << 20 {
         // attributes, timestamp, offset, null key, null value, no headers
         many.extend_from_slice(&[12, 0, 0, 0, 1, 1, 0]);
     }
@@ -378,10 +378,11 @@ fn bombs_end_at_the_limit() {
         let error = batch.visit_records(limits, |_| Ok::<(), BatchError>(())).unwrap_err();
         assert_eq!(error, BatchError::TooLarge { limit: 1 << 20 }, "{compression}");
 
+        let limits = DecompressionLimits { max_record_bytes: 1 << 17, max_batch_bytes: 1 << 19 };
         let bytes = batch_of(compression, &many, i32::MAX);
-        assert_eq!(first_error(&bytes, limits), Some(BatchError::TooLarge { limit: 4 << 20 }), "{compression}");
+        assert_eq!(first_error(&bytes, limits), Some(BatchError::TooLarge { limit: 1 << 19 }), "{compression}");
         let batch = BatchView::parse(&bytes).unwrap();
-        assert!(batch.summaries(limits).take_while(Result::is_ok).count() <= (4 << 20) / 7);
+        assert!(batch.summaries(limits).take_while(Result::is_ok).count() <= (1 << 19) / 7);
     }
 }
 

@@ -14,10 +14,9 @@ use ottla::client::consumer::{Consumer, OffsetAndMetadata};
 use ottla::client::{Admin, ClientError, Producer, ProducerRecord, TransactionError};
 use ottla::common::random::Random;
 use ottla::common::topic_partition::TopicPartition;
+use test_support::broker::Broker;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-
-use crate::broker::Broker;
 
 const NUMBERS: i64 = 400;
 const PARTITIONS: i32 = 3;

@@ -11,9 +11,10 @@ use ottla::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartit
 use ottla::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
 use ottla::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla::protocol::messages::*;
-
-use crate::broker::{Broker, Connection, data_dir};
-use crate::registry::eventually;
+use test_support::broker::Broker;
+use test_support::connection::Connection;
+use test_support::files::data_dir;
+use test_support::wait::eventually;
 
 const OPTIONS: [&str; 4] = ["--override", "group.initial.rebalance.delay.ms=0", "--override", "offsets.topic.num.partitions=4"];
 

@@ -12,9 +12,8 @@ mod groups;
 mod hangs;
 mod protocol;
 mod registry;
+#[path = "../released/mod.rs"]
 mod released;
-mod released_14e39628;
-mod released_services;
 mod security;
 mod services;
 mod share_groups;
@@ -22,5 +21,3 @@ mod streams;
 mod tidy;
 mod tiered;
 mod tools;
-#[path = "../support/watchdog.rs"]
-mod watchdog;

@@ -23,9 +23,12 @@ use ottla::protocol::messages::{
     FindCoordinatorRequest, IncrementalAlterConfigsRequest, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest,
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
+use test_support::broker::Broker;
+use test_support::connection::Connection;
+use test_support::files::data_dir;
+use test_support::records::batch;
 
 use crate::broker::transactions::Producer;
-use crate::broker::{Broker, Connection, batch, data_dir};
 
 const GROUP: &str = "g";
 /// The number of a group among the types of config resources.

@@ -4,8 +4,10 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use ottla::protocol::messages::streams_group_heartbeat_request::{Subtopology, TaskIds, TopicInfo, Topology};
 use ottla::protocol::messages::*;
+use test_support::broker::Broker;
+use test_support::connection::Connection;
+use test_support::files::data_dir;
 
-use crate::broker::{Broker, Connection, data_dir};
 use crate::groups::list_groups;
 
 const GROUP: &str = "app";

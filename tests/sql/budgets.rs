@@ -5,8 +5,9 @@ use std::io::Write;
 use std::path::Path;
 
 use serde_json::json;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Server, eventually};
+use crate::fixture::{Broker, Server};
 
 const SOURCE: &str = "CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONS=1);\
                       CREATE TABLE t AS SELECT k, SUM(n) n FROM s GROUP BY k; INSERT INTO s VALUES ('a', 1);";
@@ -29,7 +30,7 @@ fn create(server: &Server, statement: &str) -> String {
 }
 
 fn await_error(server: &Server, id: &str, words: &str) {
-    eventually(&format!("{words} in the errors of {id}"), || {
+    eventually(format!("{words} in the errors of {id}"), || {
         let query = &server.run(&format!("EXPLAIN {id};"))["queryDescription"];
         query["queryErrors"].to_string().contains(words).then_some(())
     });

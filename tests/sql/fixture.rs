@@ -2,61 +2,23 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-/// Long enough that only a hang reaches it.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+use test_support::process::Process;
+use test_support::programs::{self, output_of};
+use test_support::wait::{TIMEOUT, eventually};
 
 pub(crate) const CLICKS: &str =
     "CREATE STREAM clicks (name STRING KEY, n INT) WITH (KAFKA_TOPIC='clicks', VALUE_FORMAT='JSON', PARTITIONS=4);";
 pub(crate) const TOTALS: &str = "CREATE TABLE totals AS SELECT name, SUM(n) total FROM clicks GROUP BY name;";
 
-/// Returns `ottla` with these arguments. It reads no profile of the user who runs the tests.
+/// Returns `ottla` with these arguments. It logs only warnings and errors.
 pub(crate) fn ottla(words: &[&str]) -> Command {
-    crate::watchdog::watch();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
-    command.args(words).env("XDG_CONFIG_HOME", "/nonexistent").env("KAFKA_LOG", "warn").stdin(Stdio::null());
+    let mut command = programs::ottla(words);
+    command.env("KAFKA_LOG", "warn");
     command
-}
-
-pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(result) = attempt() {
-            return result;
-        }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// A program that is killed when it is dropped.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Process {
-    /// Runs a command until a line begins with `last`. Returns that line and those before it, each as the word after "ready on".
-    pub(crate) fn start(command: &mut Command, last: &str) -> (Process, Vec<String>) {
-        let mut process = Process(command.stdout(Stdio::piped()).spawn().unwrap());
-        let (mut lines, mut addresses) = (BufReader::new(process.0.stdout.take().unwrap()).lines().map_while(Result::ok), Vec::new());
-        let is_ready = lines.any(|line| {
-            addresses.extend(line.split_once(" ready on ").and_then(|(_, rest)| rest.split([' ', ',']).next().map(str::to_owned)));
-            line.starts_with(last)
-        });
-        assert!(is_ready, "{command:?} has ended");
-        std::thread::spawn(move || lines.count());
-        (process, addresses)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 pub(crate) struct Broker {
@@ -73,26 +35,15 @@ impl Broker {
 
     /// `settings` are `KEY=VALUE`.
     pub(crate) fn start_with(settings: &[&str]) -> Broker {
-        let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0"]);
-        command.args(settings.iter().flat_map(|setting| ["--override", setting]));
-        command.args([
-            "--override",
-            "group.streams.min.session.timeout.ms=100",
-            "--override",
-            "group.streams.min.heartbeat.interval.ms=10",
-        ]);
-        let (process, mut addresses) = Process::start(command.env("KAFKA_LOG", "error"), "ottla ready");
-        Broker { _process: process, address: addresses.remove(0), dir: tempfile::tempdir().unwrap() }
+        let short_sessions = ["group.streams.min.session.timeout.ms=100", "group.streams.min.heartbeat.interval.ms=10"];
+        let broker = test_support::broker::Broker::with_properties(settings.iter().chain(&short_sessions));
+        Broker { address: broker.address.to_string(), _process: broker.process, dir: tempfile::tempdir().unwrap() }
     }
 
     /// Runs a tool on this broker with `input`, and returns its output.
     pub(crate) fn tool(&self, words: &str, input: &str) -> String {
         let mut command = ottla(&words.split(' ').collect::<Vec<_>>());
-        let mut child = command.args(["--bootstrap-server", &self.address]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-        let output = child.wait_with_output().unwrap();
-        assert!(output.status.success(), "{words}");
-        String::from_utf8(output.stdout).unwrap()
+        output_of(command.args(["--bootstrap-server", &self.address]).stdin(programs::input(input.as_bytes())))
     }
 
     /// The command of a server. `properties` are `KEY=VALUE`.
@@ -111,10 +62,10 @@ impl Broker {
 
     /// The error of a server that must not start.
     pub(crate) fn refused_server(&self, properties: &[&str]) -> String {
-        let output = self.server_command(properties).arg("--until-stdin-ends").stdin(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let mut process = Process(output.unwrap());
-        assert!(!eventually("the end", || process.0.try_wait().unwrap()).success());
-        std::io::read_to_string(process.0.stderr.take().unwrap()).unwrap()
+        let mut process =
+            Process::spawn(self.server_command(properties).arg("--until-stdin-ends").stdin(Stdio::piped()).stderr(Stdio::piped()));
+        assert_ne!(process.await_end(), Some(0));
+        std::io::read_to_string(process.stderr.take().unwrap()).unwrap()
     }
 }
 
@@ -163,13 +114,13 @@ impl Reply {
 
 impl Server {
     pub(crate) fn start(command: &mut Command) -> Server {
-        let (process, mut urls) = Process::start(command, "sql ready");
-        Server { process, url: urls.remove(0) }
+        let (process, url) = Process::start(command, "sql ready on ");
+        Server { process, url }
     }
 
     pub(crate) fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(self.url.trim_start_matches("http://")).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream
     }
 
@@ -219,7 +170,7 @@ impl Server {
     }
 
     pub(crate) fn await_rows(&self, sql: &str, expected: &Value) {
-        eventually(&format!("{sql} to give {expected}"), || self.rows(sql).ok().filter(|rows| rows == expected));
+        eventually(format!("{sql} to give {expected}"), || self.rows(sql).ok().filter(|rows| rows == expected));
     }
 
     /// One field of each item of the list that a SHOW statement gives.

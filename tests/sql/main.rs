@@ -11,5 +11,3 @@ mod routes;
 mod servers;
 mod shell;
 mod statements;
-#[path = "../support/watchdog.rs"]
-mod watchdog;

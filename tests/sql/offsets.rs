@@ -3,8 +3,10 @@
 use std::process::Stdio;
 
 use serde_json::json;
+use test_support::process::Process;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Process, Server, eventually};
+use crate::fixture::{Broker, Server};
 
 const LATEST: [&str; 2] = ["auto.offset.reset=latest", "group.streams.heartbeat.interval.ms=100"];
 const SOURCE: &str = "CREATE STREAM s (v STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='KAFKA', PARTITIONS=1);\
@@ -21,8 +23,8 @@ fn add_partition(broker: &Broker, partition: usize, value: &str) {
 }
 
 fn stop(mut server: Server) {
-    drop(server.process.0.stdin.take());
-    eventually("the end of the server", || server.process.0.try_wait().unwrap());
+    drop(server.process.stdin.take());
+    eventually("the end of the server", || server.process.try_wait().unwrap());
 }
 
 /// Starts a server that [`stop`] lets leave its groups.

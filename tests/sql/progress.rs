@@ -3,8 +3,9 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, Server, eventually};
+use crate::fixture::{Broker, Server};
 
 const READINGS: &str = "CREATE STREAM readings (room STRING, taken BIGINT) \
                         WITH (KAFKA_TOPIC='readings', VALUE_FORMAT='JSON', PARTITIONS=1, TIMESTAMP='taken');";
@@ -23,7 +24,7 @@ fn start(server: &Server, statement: &str) -> String {
 }
 
 fn await_state(server: &Server, id: &str, state: &str, error: &str) {
-    eventually(&format!("{state} with {error}"), || {
+    eventually(format!("{state} with {error}"), || {
         let query = &server.run(&format!("EXPLAIN {id};"))["queryDescription"];
         (query["state"] == state && query["queryErrors"].to_string().contains(error)).then_some(())
     });

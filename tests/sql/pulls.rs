@@ -1,8 +1,9 @@
 //! Pull queries whose plans the server keeps, and the windows that `DESCRIBE` shows.
 
 use serde_json::{Value, json};
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, CLICKS, Process, Server, TOTALS, eventually, ottla};
+use crate::fixture::{Broker, CLICKS, Server, TOTALS, ottla};
 
 #[test]
 fn a_repeated_query_reads_the_clock_again() {
@@ -57,7 +58,7 @@ fn a_description_says_which_row_would_close_the_next_window() {
     let expect = |table: &str, open: u32, closing: u32, time: u32, status: &str| {
         let [closing, time] = [closing, time].map(|ms| format!("1970-01-01T00:00:00.{ms:03}"));
         let line = format!("open-windows: {open}, next-close: when partition 0 gets a row of {closing} or later (its newest is of {time})");
-        eventually(&format!("{line}, and {status}"), || {
+        eventually(format!("{line}, and {status}"), || {
             let text = server.run(&format!("DESCRIBE {table} EXTENDED;")).to_string();
             (text.contains(&line) && text.contains(status)).then_some(text)
         })
@@ -73,8 +74,7 @@ fn a_description_says_which_row_would_close_the_next_window() {
 #[test]
 fn a_look_up_that_waits_for_the_registry_in_its_own_process_leaves_it_a_thread() {
     let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--with", "schema-registry,sql"]);
-    let (process, mut addresses) = Process::start(command.env("TOKIO_WORKER_THREADS", "1"), "sql ready");
-    let server = Server { process, url: addresses.pop().unwrap() };
+    let server = Server::start(command.env("TOKIO_WORKER_THREADS", "1"));
     server.run("CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', FORMAT='AVRO', PARTITIONS=1);");
     server.run("CREATE TABLE t AS SELECT k, SUM(n) n FROM s GROUP BY k; INSERT INTO s VALUES ('a', 7);");
     server.await_rows("SELECT * FROM t WHERE k = 'a';", &json!([["a", 7]]));

@@ -3,8 +3,9 @@
 use std::io::{Read, Write};
 
 use serde_json::{Value, json};
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, CLICKS, TOTALS, eventually};
+use crate::fixture::{Broker, CLICKS, TOTALS};
 
 const PUSH: &str = "SELECT * FROM clicks EMIT CHANGES;";
 

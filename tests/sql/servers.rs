@@ -3,8 +3,9 @@
 use std::io::{BufRead, BufReader};
 
 use serde_json::{Value, json};
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, CLICKS, TOTALS, eventually};
+use crate::fixture::{Broker, CLICKS, TOTALS};
 
 const SHORT_SESSIONS: [&str; 2] = ["group.streams.session.timeout.ms=3000", "group.streams.heartbeat.interval.ms=100"];
 
@@ -91,7 +92,7 @@ fn termination_ends_all_servers_and_deletes_only_results() {
     servers[0].run(&format!("{CLICKS} {TOTALS}"));
     assert_eq!(servers[1].send("POST /ksql/terminate", &[], r#"{"deleteTopicList":[".*"]}"#).status, 200);
     for server in &mut servers {
-        assert!(eventually("the end", || server.process.0.try_wait().unwrap()).success());
+        assert!(eventually("the end", || server.process.try_wait().unwrap()).success());
     }
     assert_eq!(broker.tool("topics --list --exclude-internal", ""), "clicks\n");
     assert_eq!(broker.server(&[]).listed("streams", "name"), json!([]));

@@ -1,27 +1,17 @@
 //! `ottla sql` and `ksql`: queries without a server, scripts on a server, and the shell at a terminal.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
-
-/// Long enough that only a hang reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// A process that is killed when it is dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use test_support::process::Process;
+use test_support::programs::program;
+use test_support::wait::wait_until;
 
 /// A broker with its services, and a home for the user.
 pub(crate) struct Place {
-    node: Running,
+    node: Process,
     pub(crate) brokers: String,
     registry: String,
     server: String,
@@ -35,14 +25,6 @@ pub(crate) struct Ran {
     pub(crate) err: String,
 }
 
-fn eventually(what: impl Fn() -> String, mut is_met: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_met() {
-        assert!(began.elapsed() < PATIENCE, "{}", what());
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 impl Place {
     pub(crate) fn with(services: &[&str]) -> Place {
         Place::started(services, &[])
@@ -50,23 +32,14 @@ impl Place {
 
     fn started(services: &[&str], options: &[&str]) -> Place {
         let home = tempfile::tempdir().unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = program("ottla");
         command.args(["serve", "--ephemeral", "--listen", "127.0.0.1:0"]).env("KAFKA_LOG", "error").env("HOME", home.path());
         command.args(services.iter().map(|service| format!("--with={service}=0"))).args(options).current_dir(home.path());
-        let mut node = Running(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
-        let lines = BufReader::new(node.0.stdout.as_mut().unwrap()).lines().map_while(Result::ok);
-        let ready: Vec<String> = lines.filter(|line| line.contains(" ready on ")).take(1 + services.len()).collect();
-        let address = |is_wanted: &dyn Fn(&str) -> bool| {
-            let line = ready.iter().find(|line| is_wanted(line))?;
-            Some(line.split_once(" ready on ")?.1.split([' ', ',']).next()?.to_owned())
-        };
-        Place {
-            brokers: address(&|line| !line.contains("http")).expect("the broker is ready"),
-            registry: address(&|line| line.starts_with("schema-registry")).unwrap_or_default(),
-            server: address(&|line| line.starts_with("sql")).unwrap_or_default(),
-            node,
-            home,
-        }
+        let (node, brokers) = Process::start(&mut command, "ottla ready on ");
+        let urls: BTreeMap<&str, String> =
+            services.iter().map(|&name| (name, node.word_after(&format!("{name} ready on ")).expect("it is ready"))).collect();
+        let url = |name: &str| urls.get(name).cloned().unwrap_or_default();
+        Place { brokers, registry: url("schema-registry"), server: url("sql"), node, home }
     }
 
     /// Returns a line of `sh` in which the programs find this broker, and nothing of the user's.
@@ -127,7 +100,9 @@ fn the_commands_of_the_first_page_print_what_it_shows() {
         match blocks.get(index + 1).and_then(|next| next.strip_prefix("text\n")) {
             // A persistent query needs a moment.
             Some(shown) if commands.contains("http") => {
-                eventually(|| format!("{:?}", place.run(&commands)), || place.run(&commands).out == shown)
+                wait_until(std::fmt::from_fn(|f| write!(f, "{shown}, not {:?}", place.run(&commands))), || {
+                    place.run(&commands).out == shown
+                })
             }
             Some(shown) => {
                 let printed = place.ok(&commands);
@@ -220,8 +195,8 @@ fn a_question_that_goes_on_reads_new_partitions() {
     let place = Place::with(&[]);
     place.topic("grows", 1, &[r#"a|{"n": 0}"#]);
     let mut command = place.command("exec ottla sql --output json --query-timeout 60000 'SELECT n FROM grows EMIT CHANGES LIMIT 9'");
-    let mut asking = Running(command.stdout(Stdio::piped()).spawn().unwrap());
-    let mut lines = BufReader::new(asking.0.stdout.take().unwrap()).lines().map_while(Result::ok);
+    let mut asking = Process::spawn(command.stdout(Stdio::piped()));
+    let mut lines = BufReader::new(asking.stdout.take().unwrap()).lines().map_while(Result::ok);
     assert!(lines.next().is_some());
     place.ok("kafka-topics --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS --alter --topic grows --partitions 8");
     place.ok(r#"for n in 1 2 3 4 5 6 7 8; do echo "k$n|{\"n\": $n}"; done | ottla produce grows -f '%k|%s'"#);
@@ -423,7 +398,7 @@ fn a_print_that_the_server_breaks_off_has_failed() {
         "ottla sql $SERVER 'PRINT notes FROM BEGINNING' >printed &
         until grep -qs hello printed; do kill -0 $!; sleep 0.02; done
         kill {}; wait $!",
-        place.node.0.id()
+        place.node.id()
     ));
     assert!(ran.code == Some(1) && ran.err.contains("shutting down"), "{ran:?}");
 }
@@ -453,7 +428,7 @@ mod on_a_terminal {
 
     /// A program on a terminal of 60 columns, in a session of its own, so that Ctrl-C is a signal.
     struct Terminal {
-        program: Running,
+        program: Process,
         keyboard: File,
         screen: Arc<Mutex<vt100::Parser>>,
     }
@@ -468,7 +443,7 @@ mod on_a_terminal {
                 .unwrap();
             let stream = || Stdio::from(inside.try_clone().unwrap());
             let program =
-                place.command(&format!("exec setsid --ctty {line}")).stdin(stream()).stdout(stream()).stderr(stream()).spawn().unwrap();
+                Process::spawn(place.command(&format!("exec setsid --ctty {line}")).stdin(stream()).stdout(stream()).stderr(stream()));
             let [rows, columns] = [99, 60].map(|cells| NonZeroU16::new(cells).unwrap());
             let (keyboard, screen) = (File::from(outside), Arc::new(Mutex::new(vt100::Parser::new(rows, columns, 0))));
             let (mut output, drawn, mut bytes) = (keyboard.try_clone().unwrap(), screen.clone(), [0; 4096]);
@@ -477,7 +452,7 @@ mod on_a_terminal {
                     drawn.lock().unwrap().process(&bytes[..count]);
                 }
             });
-            Terminal { program: Running(program), keyboard, screen }
+            Terminal { program, keyboard, screen }
         }
 
         /// Types keys, and waits until the screen ends with a text.
@@ -485,7 +460,7 @@ mod on_a_terminal {
         fn type_until(&self, keys: &str, end: &str) {
             (&self.keyboard).write_all(keys.as_bytes()).unwrap();
             let text = || self.screen.lock().unwrap().screen().contents();
-            eventually(|| format!("{end:?} is not the end of:\n{}", text()), || text().trim_end().ends_with(end));
+            wait_until(std::fmt::from_fn(|f| write!(f, "{end:?} at the end of:\n{}", text())), || text().trim_end().ends_with(end));
         }
     }
 
@@ -514,7 +489,7 @@ mod on_a_terminal {
         shell.type_until("\x03", "(2 rows)\nsql>");
         shell.type_until("define db_password = 'hunter2';\r", "'hunter2';\nsql>");
         shell.type_until("\x04", "");
-        assert_eq!(shell.program.0.wait().unwrap().code(), Some(0));
+        assert_eq!(shell.program.wait().unwrap().code(), Some(0));
         let history = place.ok("stat -c %a .local/state/ottla/sql-history; ottla sql history");
         assert!(history.starts_with("600\n") && history.contains("db_password") && !history.contains("hunter2"), "{history}");
 

@@ -1,8 +1,10 @@
 //! Statements on one server: what they change, what a restart keeps, and what is cleaned up.
 
 use serde_json::json;
+use test_support::process::Process;
+use test_support::wait::eventually;
 
-use crate::fixture::{Broker, CLICKS, Process, Server, TOTALS, eventually, ottla};
+use crate::fixture::{Broker, CLICKS, Server, TOTALS, ottla};
 
 const COMMANDS: &str = "_confluent-ksql-default__command_topic";
 
@@ -154,8 +156,7 @@ fn an_insert_of_a_queries_file_does_not_take_the_group_of_another() {
 fn beside_a_broker_the_server_finds_the_registry_and_connect() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = ottla(&["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--with", "all,connect"]);
-    let (process, mut urls) = Process::start(command.env("TMPDIR", dir.path()), "sql ready");
-    let server = Server { process, url: urls.pop().unwrap() };
+    let server = Server::start(command.env("TMPDIR", dir.path()));
     server.run(&format!("{} INSERT INTO clicks VALUES ('a', 1);", CLICKS.replace("JSON", "AVRO")));
     server.run("ASSERT SCHEMA SUBJECT 'clicks-value'; ASSERT TOPIC clicks WITH (PARTITIONS=4);");
     let printed = server.query("PRINT clicks FROM BEGINNING LIMIT 1;").text();
@@ -218,8 +219,7 @@ fn a_file_gives_way_to_the_command_line_and_its_secrets_stay_hidden() {
     let lines = "ksql.streams.bootstrap.servers=nonsense\nksql.streams.auto.offset.reset=latest\n\
                  sasl.oauthbearer.assertion.private.key.passphrase=hunter2\n";
     std::fs::write(&file, lines).unwrap();
-    let (process, mut urls) = Process::start(broker.server_command(&[]).arg(&file), "sql ready");
-    let shown = Server { process, url: urls.remove(0) }.run("SHOW PROPERTIES;").to_string();
+    let shown = Server::start(broker.server_command(&[]).arg(&file)).run("SHOW PROPERTIES;").to_string();
     assert!(shown.contains("passphrase") && !shown.contains("hunter2") && !shown.contains("latest"), "{shown}");
 }
 

@@ -3,8 +3,9 @@
 use ottla::client::ProducerRecord;
 use ottla::streams::prelude::*;
 use ottla::streams::{RunningStreams, TaskRole};
+use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, assert_says, error_of, eventually, running};
+use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, assert_says, error_of, running};
 
 fn at_least_once(kafka: &Fixture, topology: impl FnOnce(&Topology)) -> Streams {
     kafka.streams(topology).property("processing.guarantee", "at_least_once")
@@ -27,7 +28,7 @@ async fn a_changelog_never_gets_ahead_of_the_results() {
     };
     kafka.say("a").await;
     let app = at_least_once(&kafka, firsts).start().await.expect("started");
-    eventually("the refusal", async || app.error().is_some() || app.counters().processed == 1).await;
+    wait_until_async("the refusal", async || app.error().is_some() || app.counters().processed == 1).await;
     assert_says(&app.stop().await.expect_err("a has not been passed").to_string(), "max.message.bytes is 200");
     kafka.configure("firsts", "max.message.bytes", "1000").await;
     let _app = running(at_least_once(&kafka, firsts)).await;
@@ -52,7 +53,7 @@ async fn a_window_that_was_open_at_the_last_commit_keeps_its_records() {
     at_least_once(&kafka, final_counts).clean_up().expect("deleted");
 
     let app = running(at_least_once(&kafka, final_counts)).await;
-    eventually("the repeated records", async || app.counters().processed == 2).await;
+    wait_until_async("the repeated records", async || app.counters().processed == 2).await;
     assert_eq!(kafka.counts(1).await, "a3 a4");
 }
 
@@ -68,7 +69,7 @@ async fn a_standby_keeps_a_window_until_its_end_is_committed() {
     let row = ProducerRecord { topic: "app-counts-changelog", key: Some(&key), value: Some(&[0; 8]), ..Default::default() };
     kafka.send([row]).await;
     let has_followed = |app: &RunningStreams| app.tasks().iter().any(|it| it.role == TaskRole::Standby && it.inputs[0].offset == 3);
-    eventually("the standby", async || has_followed(&second)).await;
+    wait_until_async("the standby", async || has_followed(&second)).await;
     first.stop().await.expect("stopped");
     kafka.say_at(&second, &[("a", 3), ("b", 100)]).await;
     assert_eq!(kafka.counts(1).await, "a3");
@@ -92,7 +93,7 @@ async fn a_session_is_not_deleted_before_the_one_that_has_merged_it_is_logged() 
 
     kafka.configure(CHANGELOG, "max.message.bytes", "2000").await;
     let app = running(streams(2000)).await;
-    eventually("the repeated record", async || app.counters().processed == 1).await;
+    wait_until_async("the repeated record", async || app.counters().processed == 1).await;
     let sessions = app.store::<String, String>("counts").expect("restored").all_windows(..).expect("sessions");
     assert_eq!(sessions.map(|session| session.expect("read").value.len()).collect::<Vec<_>>(), [1200]);
 }

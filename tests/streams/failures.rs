@@ -1,6 +1,5 @@
 //! Commits, closures and logins that go wrong.
 
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
@@ -10,8 +9,11 @@ use ottla::client::ProducerRecord;
 use ottla::client::admin::OffsetSpec;
 use ottla::streams::Unavailable;
 use ottla::streams::prelude::*;
+use test_support::ports::free_address;
+use test_support::programs::program;
+use test_support::wait::wait_until_async;
 
-use crate::fixture::{COUNTS, Fixture, QUICK, WORDS, assert_says, eventually, failure, running, word_count};
+use crate::fixture::{COUNTS, Fixture, QUICK, WORDS, assert_says, failure, running, word_count};
 use crate::group::count_by_key;
 use crate::proxy::{Loses, broker_behind_proxy};
 
@@ -25,10 +27,12 @@ async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
     for (round, lost) in (1..).zip([Loses::Responses, Loses::Requests]) {
         *loses.lock().expect("a lock") = lost;
         kafka.say("a").await;
-        eventually("a new producer", async || *loses.lock().expect("a lock") == Loses::Nothing).await;
+        wait_until_async("a new producer", async || *loses.lock().expect("a lock") == Loses::Nothing).await;
         kafka.say("a").await;
-        eventually("the count", async || app.store::<String, i64>("counts").and_then(|it| it.get(&"a".into())) == Ok(Some(2 * round)))
-            .await;
+        wait_until_async("the count", async || {
+            app.store::<String, i64>("counts").and_then(|it| it.get(&"a".into())) == Ok(Some(2 * round))
+        })
+        .await;
     }
     assert_eq!(kafka.counts(4).await, "a1 a2 a3 a4");
 }
@@ -39,10 +43,10 @@ async fn a_task_whose_assignment_is_lost_runs_all_the_same() {
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 2).await;
     let first = running(kafka.streams(count_by_key)).await;
     let second = running(kafka.streams(count_by_key)).await;
-    eventually("a task each", async || [&first, &second].iter().all(|app| app.tasks().len() == 1)).await;
+    wait_until_async("a task each", async || [&first, &second].iter().all(|app| app.tasks().len() == 1)).await;
     *loses.lock().expect("a lock") = Loses::Assignment;
     second.stop().await.expect("stopped");
-    eventually("both tasks", async || first.tasks().len() == 2).await;
+    wait_until_async("both tasks", async || first.tasks().len() == 2).await;
     assert_ne!(*loses.lock().expect("a lock"), Loses::Assignment);
     kafka.say("a d").await;
     assert_eq!(kafka.counts(2).await, "a1 d1");
@@ -56,16 +60,16 @@ async fn a_member_asks_for_the_endpoints_again_after_a_heartbeat_has_failed() {
     for port in 1..=3 {
         apps.push(running(kafka.streams(count_by_key).property("application.server", format!("host:{port}"))).await);
     }
-    eventually("a task each", async || apps.iter().all(|app| app.tasks().len() == 1)).await;
+    wait_until_async("a task each", async || apps.iter().all(|app| app.tasks().len() == 1)).await;
     *loses.lock().expect("a lock") = Loses::Endpoints;
     apps[2].stop().await.expect("stopped");
-    eventually("all tasks", async || apps[0].tasks().len() + apps[1].tasks().len() == 3).await;
+    wait_until_async("all tasks", async || apps[0].tasks().len() + apps[1].tasks().len() == 3).await;
     // The members end up as with a new coordinator that has counted to the old one's epoch.
     for next in [Loses::Heartbeats, Loses::Nothing] {
         tokio::time::sleep(Duration::from_millis(500)).await;
         *loses.lock().expect("a lock") = next;
     }
-    eventually("the new owner", async || {
+    wait_until_async("the new owner", async || {
         let mut owners = apps[..2].iter().flat_map(|app| app.owners("counts").expect("a store"));
         owners.all(|owner| owner.active.is_some_and(|endpoint| endpoint.port != 3))
     })
@@ -78,10 +82,10 @@ async fn without_transactions_a_late_answer_does_not_prove_that_a_member_has_its
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
     let app = running(kafka.streams(count_by_key).property("processing.guarantee", "at_least_once")).await;
     kafka.say("a").await;
-    eventually("the first commit", async || app.counters().processed == 1).await;
+    wait_until_async("the first commit", async || app.counters().processed == 1).await;
     *loses.lock().expect("a lock") = Loses::Time(0);
     kafka.say("a").await;
-    eventually("the second commit", async || app.counters().processed == 2).await;
+    wait_until_async("the second commit", async || app.counters().processed == 2).await;
     let late = *loses.lock().expect("a lock");
     assert!(matches!(late, Loses::Time(4..)), "three checks, and then the new offsets: {late:?}");
 }
@@ -132,7 +136,7 @@ async fn a_member_that_was_stuck_while_another_took_its_task_commits_nothing() {
     let (topology, go_on, is_waiting) = waiting_once();
     let stuck = running(kafka.streams(topology).property("max.poll.interval.ms", 500)).await;
     kafka.say("a wait a").await;
-    eventually("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
+    wait_until_async("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
     let other = kafka.streams(count_by_key).start().await.expect("started");
     assert_eq!(kafka.counts(3).await, "a1 a2 wait1");
     drop(go_on);
@@ -149,15 +153,16 @@ async fn without_transactions_a_member_that_was_stuck_logs_no_old_rows() {
     let (topology, go_on, is_waiting) = waiting_once();
     let stuck = running(at_least_once(kafka.streams(topology)).property("max.poll.interval.ms", 500)).await;
     kafka.say("wait").await;
-    eventually("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
+    wait_until_async("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
     kafka.say("wait wait").await;
     let other = at_least_once(kafka.streams(count_by_key)).start().await.expect("started");
-    eventually("the commit", async || other.counters().processed == 3).await;
+    wait_until_async("the commit", async || other.counters().processed == 3).await;
     other.stop().await.expect("stopped");
     drop(go_on);
     kafka.say("z").await;
     let count = |word: &str| stuck.store::<String, i64>("counts").and_then(|rows| rows.get(&word.into()));
-    eventually("the member's return with the other's count", async || count("z") == Ok(Some(1)) && count("wait") == Ok(Some(3))).await;
+    wait_until_async("the member's return with the other's count", async || count("z") == Ok(Some(1)) && count("wait") == Ok(Some(3)))
+        .await;
 }
 
 #[tokio::test]
@@ -171,10 +176,10 @@ async fn a_transaction_that_times_out_under_a_slow_closure_is_repeated() {
     // The results of such a long word do not wait for the commit, so they open the transaction.
     let long = "x".repeat(300_000);
     kafka.say(&long).await;
-    eventually("the open transaction", async || kafka.offset("counts", 0, OffsetSpec::Latest).await > 2).await;
+    wait_until_async("the open transaction", async || kafka.offset("counts", 0, OffsetSpec::Latest).await > 2).await;
     kafka.say("wait").await;
-    eventually("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
-    eventually("the transaction's end", async || kafka.offset("counts", 0, OffsetSpec::Latest).await > 3).await;
+    wait_until_async("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
+    wait_until_async("the transaction's end", async || kafka.offset("counts", 0, OffsetSpec::Latest).await > 3).await;
     drop(go_on);
     assert_eq!(kafka.counts(3).await, format!("a1 wait1 {long}1"));
 }
@@ -221,7 +226,7 @@ async fn a_dead_letter_that_is_too_large_goes_without_its_value() {
     let streams = kafka.streams(|app| app.stream(WORDS).map(|size| "x".repeat(size.parse().unwrap_or(0))).to(Topic::new("out")));
     let streams = streams.property("production.exception.handler", "resume").property(DEAD_LETTERS, "dead");
     let app = streams.start().await.expect("started");
-    eventually("the commit", async || app.error().is_some() || app.counters().processed == 3).await;
+    wait_until_async("the commit", async || app.error().is_some() || app.counters().processed == 3).await;
     app.stop().await.expect("stopped");
     assert_eq!(kafka.texts("out", 2).await, ["x", "xx"]);
     assert_eq!(kafka.texts("dead", 1).await, [""]);
@@ -274,8 +279,7 @@ async fn what_a_closure_cannot_reach_is_tried_again_until_the_task_timeout() {
 #[tokio::test]
 async fn tls_and_a_login_work_and_a_wrong_password_or_a_missing_right_is_an_error() {
     let folder = tempfile::tempdir().expect("a directory");
-    let made =
-        Command::new(env!("CARGO_BIN_EXE_ottla")).arg("certificates").arg(folder.path().join("certs")).args(["--user", "alice"]).output();
+    let made = program("ottla").arg("certificates").arg(folder.path().join("certs")).args(["--user", "alice"]).output();
     assert!(made.expect("it runs").status.success());
     let file = |name: &str| folder.path().join("certs").join(name);
     let mut server =
@@ -283,7 +287,7 @@ async fn tls_and_a_login_work_and_a_wrong_password_or_a_missing_right_is_an_erro
     server.retain(|key, _| {
         ["ssl.", "sasl.enabled", "listener.name.sasl_ssl", "authorizer.", "config.providers"].iter().any(|it| key.starts_with(it))
     });
-    let secured = std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").port();
+    let secured = free_address().port();
     let listeners = format!("PLAINTEXT://127.0.0.1:0,SASL_SSL://localhost:{secured}");
     let own = [("listeners", listeners.as_str()), ("super.users", "User:admin;User:ANONYMOUS")];
     let all: Vec<_> = server.iter().map(|(key, value)| (key.as_str(), value.as_str())).chain(own).chain(QUICK).collect();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla::broker::TemporaryBroker;
 use ottla::client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, IsolationLevel, NewTopic, OffsetSpec};
@@ -11,6 +11,7 @@ use ottla::client::{Admin, ClientConfig, ClientKind, Consumer, ConsumerRecord, P
 use ottla::streams::RunningStreams;
 use ottla::streams::prelude::*;
 use tempfile::TempDir;
+use test_support::wait::wait_until_async;
 
 pub(crate) const WORDS: Topic<(), String> = Topic::new("words");
 /// The same topic with its keys.
@@ -55,7 +56,7 @@ impl Fixture {
     }
 
     pub(crate) async fn without_topics(broker: TemporaryBroker) -> Fixture {
-        crate::watchdog::watch();
+        test_support::watchdog::watch();
         let config = |kind| ClientConfig::with_servers(kind, broker.address()).expect("valid");
         let admin = Admin::connect(&config(ClientKind::Admin)).await.expect("connected");
         let producer = Producer::connect(&config(ClientKind::Producer)).await.expect("connected");
@@ -67,7 +68,7 @@ impl Fixture {
         let topic = NewTopic { name: name.to_owned(), num_partitions: Some(partitions), configs, ..NewTopic::default() };
         self.admin.create_topics(&[topic], false).await.into_values().for_each(|created| drop(created.expect("created")));
         let partition = TopicPartition::new(name, partitions - 1);
-        eventually("a leader", async || self.admin.cluster().leader(&partition).await.is_ok()).await;
+        wait_until_async("a leader", async || self.admin.cluster().leader(&partition).await.is_ok()).await;
     }
 
     pub(crate) async fn delete(&self, name: &str) {
@@ -83,7 +84,7 @@ impl Fixture {
         let set = AlterConfigOp { name: name.to_owned(), type_: AlterConfigOpType::Set, value: Some(value.to_owned()) };
         let changes = BTreeMap::from([(ConfigResource::topic(topic), vec![set])]);
         self.admin.incremental_alter_configs(&changes, false).await.into_values().for_each(|altered| altered.expect("altered"));
-        eventually("the config", async || self.config(topic, name).await == value).await;
+        wait_until_async("the config", async || self.config(topic, name).await == value).await;
     }
 
     /// Returns the offsets of the group `app`.
@@ -138,7 +139,7 @@ impl Fixture {
             let bytes = Some(word.as_bytes());
             self.send([ProducerRecord { topic: "words", key: bytes, value: bytes, timestamp: Some(*time), ..Default::default() }]).await;
         }
-        eventually("the commit", async || app.counters().processed == processed).await;
+        wait_until_async("the commit", async || app.counters().processed == processed).await;
     }
 
     pub(crate) async fn offset(&self, topic: &str, partition: i32, spec: OffsetSpec) -> i64 {
@@ -155,7 +156,7 @@ impl Fixture {
         let partitions = consumer.partitions_for(topic).await.expect("a topic").partitions.len() as i32;
         consumer.assign((0..partitions).map(|partition| TopicPartition::new(topic, partition)));
         let mut records = Vec::new();
-        eventually(&format!("{count} records in {topic}"), async || {
+        wait_until_async(format!("{count} records in {topic}"), async || {
             records.extend(consumer.poll(Duration::from_millis(10)).await.expect("records"));
             records.len() >= count && consumer.assignment().iter().all(|partition| consumer.current_lag(partition) == Some(0))
         })
@@ -179,14 +180,6 @@ impl Fixture {
 
 fn text(bytes: &Option<ottla::client::Bytes>) -> String {
     String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned()
-}
-
-pub(crate) async fn eventually(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
-    while !is_so().await {
-        assert!(began.elapsed() < Duration::from_secs(60), "waited for {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 /// Starts an application, and waits until its tasks are at work.

@@ -4,8 +4,9 @@ use ottla::client::admin::ListGroupsFilter;
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::streams::prelude::*;
 use ottla::streams::{RunningStreams, StreamsState, TaskRole};
+use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, COUNTS, Fixture, WORDS, assert_says, eventually, failure, running, word_count};
+use crate::fixture::{CHANGELOG, COUNTS, Fixture, WORDS, assert_says, failure, running, word_count};
 
 /// The word count without a repartition, so that it has one task for each partition.
 pub(crate) fn count_by_key(app: &Topology) {
@@ -23,12 +24,12 @@ async fn two_instances_tell_where_a_key_is_and_a_standby_takes_over() {
         |port: u16| kafka.streams(count_by_key).property("application.server", format!("host:{port}")).property("num.standby.replicas", 1);
     let first = running(instance(1)).await;
     kafka.say("a d a").await;
-    eventually("a commit", async || first.counters().processed == 3).await;
+    wait_until_async("a commit", async || first.counters().processed == 3).await;
     let whole = first.store::<String, i64>("counts").expect("all partitions");
     assert_eq!(whole.get(&"a".into()), Ok(Some(2)));
 
     let pair = [first, running(instance(2)).await];
-    eventually("a task and a standby each", async || {
+    wait_until_async("a task and a standby each", async || {
         pair.iter().all(|app| roles(app, TaskRole::Active) * roles(app, TaskRole::Standby) == 1)
     })
     .await;
@@ -36,7 +37,7 @@ async fn two_instances_tell_where_a_key_is_and_a_standby_takes_over() {
     assert_says(&pair[0].store::<String, i64>("counts").err().expect("not all here").to_string(), "is not in this process");
     for (word, count) in [("a".to_owned(), 2), ("d".to_owned(), 1)] {
         let owners = || pair.each_ref().map(|app| app.owner_of::<String, i64>("counts", &word).expect("an owner"));
-        eventually("the endpoints", async || owners().iter().all(|it| it.active.is_some() && it.standbys.len() == 1)).await;
+        wait_until_async("the endpoints", async || owners().iter().all(|it| it.active.is_some() && it.standbys.len() == 1)).await;
         let [owner, other] = owners();
         assert_eq!((&owner.active, owner.is_local), (&other.active, !other.is_local));
         let there = &pair[usize::from(owner.active.expect("an endpoint").port) - 1];
@@ -46,7 +47,7 @@ async fn two_instances_tell_where_a_key_is_and_a_standby_takes_over() {
     kafka.say("a d").await;
     kafka.counts(5).await;
     let [first, second] = pair;
-    eventually("the standby", async || second.tasks().iter().all(|task| task.lag() == 0 && task.inputs[0].offset > 1)).await;
+    wait_until_async("the standby", async || second.tasks().iter().all(|task| task.lag() == 0 && task.inputs[0].offset > 1)).await;
     first.stop().await.expect("stopped");
     kafka.say("a d").await;
     assert_eq!(kafka.counts(7).await, "a1 a2 a3 a4 d1 d2 d3");
@@ -71,11 +72,11 @@ async fn a_restore_waits_for_an_open_transaction_refuses_queries_and_can_be_revo
     kafka.say("a d").await;
 
     let first = kafka.streams(count_by_key).start().await.expect("started");
-    eventually("two restores", async || roles(&first, TaskRole::Restoring) == 2).await;
+    wait_until_async("two restores", async || roles(&first, TaskRole::Restoring) == 2).await;
     assert_eq!(first.state(), StreamsState::Restoring);
     assert_says(&first.store::<String, i64>("counts").err().expect("no rows yet").to_string(), "is being restored");
     let second = kafka.streams(count_by_key).start().await.expect("started");
-    eventually("one restore each", async || [&first, &second].iter().all(|app| roles(app, TaskRole::Restoring) == 1)).await;
+    wait_until_async("one restore each", async || [&first, &second].iter().all(|app| roles(app, TaskRole::Restoring) == 1)).await;
     zombie.abort_transaction().await.expect("aborted");
     assert_eq!(kafka.counts(4).await, "a1 a2 d1 d2");
 }
@@ -105,7 +106,7 @@ async fn another_topology_is_refused_while_the_first_runs_and_then_keeps_its_off
     kafka.say("a").await;
     assert_eq!(kafka.counts(3).await, "a1 a2 a3");
     assert_eq!(kafka.read("app-lengths-changelog", 1).await.len(), 1);
-    eventually("the end of the spare group", async || groups(&kafka).await == ["app"]).await;
+    wait_until_async("the end of the spare group", async || groups(&kafka).await == ["app"]).await;
 }
 
 #[tokio::test]
@@ -120,7 +121,7 @@ async fn a_change_of_topology_that_was_killed_after_deleting_the_group_loses_no_
     kafka.admin.delete_groups(&["app".to_owned()]).await.into_values().for_each(|deleted| deleted.expect("deleted"));
 
     let _app = running(kafka.streams(with_lengths).property("repartition.purge.interval.ms", 20)).await;
-    eventually("the end of the spare group", async || groups(&kafka).await == ["app"]).await;
+    wait_until_async("the end of the spare group", async || groups(&kafka).await == ["app"]).await;
     kafka.say("b").await;
     assert_eq!(kafka.counts(3).await, "a1 a2 b1");
 }

@@ -13,6 +13,4 @@ mod stalls;
 mod state;
 mod topics;
 mod upgrades;
-#[path = "../support/watchdog.rs"]
-mod watchdog;
 mod work;

@@ -6,8 +6,9 @@ use ottla::client::consumer::ConsumerGroupMetadata;
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
 use ottla::streams::RunningStreams;
 use ottla::streams::prelude::*;
+use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_says, eventually, failure, running, word_count};
+use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_says, failure, running, word_count};
 use crate::group::count_by_key;
 use crate::topics::grow;
 
@@ -32,12 +33,12 @@ async fn say_in(kafka: &Fixture, partition: i32, word: &str) {
 }
 
 async fn await_offsets(kafka: &Fixture, count: usize) {
-    eventually("the first offsets", async || kafka.committed().await.len() == count).await;
+    wait_until_async("the first offsets", async || kafka.committed().await.len() == count).await;
 }
 
 /// This is also what the brokers do when all offsets have expired.
 async fn delete_group(kafka: &Fixture) {
-    eventually("the deletion", async || kafka.admin.delete_groups(&["app".to_owned()]).await.values().all(Result::is_ok)).await;
+    wait_until_async("the deletion", async || kafka.admin.delete_groups(&["app".to_owned()]).await.values().all(Result::is_ok)).await;
 }
 
 fn warnings(app: &RunningStreams) -> String {
@@ -147,7 +148,7 @@ async fn the_copy_of_the_offsets_also_tells_which_partitions_were_added() {
     let kafka = with_output(1).await;
     kafka.create("known", 1, &[]).await;
     let app = running(latest(&kafka, copy_with_store)).await;
-    eventually("the first offset", async || kafka.committed().await.contains_key(&TopicPartition::new("words", 0))).await;
+    wait_until_async("the first offset", async || kafka.committed().await.contains_key(&TopicPartition::new("words", 0))).await;
     app.stop().await.expect("stopped");
     delete_group(&kafka).await;
     grow(&kafka, "words").await;
@@ -164,7 +165,7 @@ async fn latest_skips_nothing_of_an_input_that_was_created_again_while_the_appli
     await_offsets(&kafka, 1).await;
     app.stop().await.expect("stopped");
     kafka.delete("words").await;
-    eventually("the end of the offsets", async || kafka.committed().await.is_empty()).await;
+    wait_until_async("the end of the offsets", async || kafka.committed().await.is_empty()).await;
     kafka.create("words", 1, &[]).await;
     kafka.say("new").await;
     let _app = running(latest(&kafka, copy)).await;
@@ -225,10 +226,10 @@ async fn a_change_of_topology_keeps_a_first_offset_whose_transaction_is_still_op
     let app = running(kafka.streams(copy)).await;
     kafka.say_at(&app, &[("old", 1)]).await;
     app.stop().await.expect("stopped");
-    eventually("the offset", async || kafka.committed().await.values().any(|committed| committed.offset == 1)).await;
+    wait_until_async("the offset", async || kafka.committed().await.values().any(|committed| committed.offset == 1)).await;
     let offsets = kafka.committed().await;
     let partitions = Vec::from_iter(offsets.keys().cloned());
-    eventually("no offset", async || {
+    wait_until_async("no offset", async || {
         drop(kafka.admin.delete_group_offsets("app", &partitions).await);
         kafka.committed().await.is_empty()
     })

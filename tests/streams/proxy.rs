@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla::broker::TemporaryBroker;
 use ottla::protocol::codec::Message;
 use ottla::protocol::messages::StreamsGroupHeartbeatResponse;
+use test_support::ports::free_address;
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -49,8 +50,8 @@ pub(crate) enum Loses {
 pub(crate) fn broker_behind_proxy(loses: Arc<Mutex<Loses>>) -> TemporaryBroker {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let announced = format!("PLAINTEXT://{}", listener.local_addr().expect("an address"));
-    // The broker's own address would be the announced one, so it gets a port that was just free.
-    let target = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port");
+    // The broker's own address would be the announced one, so it cannot listen on port 0.
+    let target = free_address();
     let listeners = format!("PLAINTEXT://{target}");
     listener.set_nonblocking(true).expect("a listener");
     let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");

@@ -5,8 +5,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use ottla::client::ProducerRecord;
 use ottla::streams::RunningStreams;
 use ottla::streams::prelude::*;
+use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, Fixture, TEXTS, WORDS, assert_says, eventually, failure, running, word_count};
+use crate::fixture::{CHANGELOG, Fixture, TEXTS, WORDS, assert_says, failure, running, word_count};
 
 const GUARANTEES: [&str; 2] = ["exactly_once_v2", "at_least_once"];
 const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
@@ -33,7 +34,7 @@ async fn with_free_input() -> Fixture {
 }
 
 async fn await_commit(app: &RunningStreams, processed: u64) {
-    eventually("the commit", async || app.error().is_some() || app.counters().processed == processed).await;
+    wait_until_async("the commit", async || app.error().is_some() || app.counters().processed == processed).await;
     assert_eq!(app.error(), None);
 }
 

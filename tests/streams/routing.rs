@@ -1,8 +1,9 @@
 //! Topics that match a pattern or that records choose, and partitioners.
 
 use ottla::streams::prelude::*;
+use test_support::wait::wait_until_async;
 
-use crate::fixture::{COUNTS, Fixture, TEXTS, assert_says, error_of, eventually, running};
+use crate::fixture::{COUNTS, Fixture, TEXTS, assert_says, error_of, running};
 
 fn count_matching(app: &Topology) {
     app.stream(Topic::<String, String>::pattern("in-.*|app-.*")).group_by_key().count("counts").to(COUNTS);
@@ -82,7 +83,7 @@ async fn a_query_by_key_finds_the_partition_that_a_partitioner_has_chosen() {
         let partition = app.owner_of::<String, i64>("counts", &word).expect("an owner").partition;
         assert_eq!(partition as usize, word.len() % 3);
         let count = || app.store_in::<String, i64>("counts", &[partition]).and_then(|rows| rows.get(&word));
-        eventually("the row", async || count() == Ok(Some(1))).await;
+        wait_until_async("the row", async || count() == Ok(Some(1))).await;
     }
 }
 

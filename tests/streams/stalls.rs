@@ -3,16 +3,14 @@
 use std::sync::{Arc, Mutex};
 
 use ottla::streams::StreamsState;
+use test_support::ports::free_address;
+use test_support::wait::wait_until_async;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::fixture::{Fixture, assert_says, eventually, failure, running};
+use crate::fixture::{Fixture, assert_says, failure, running};
 use crate::group::count_by_key;
 use crate::proxy::{Loses, broker_behind_proxy};
-
-fn free_address() -> String {
-    std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").to_string()
-}
 
 /// Returns the status and the body of the response, such as `200 ok`.
 async fn get(address: &str, path: &str) -> String {
@@ -26,10 +24,10 @@ async fn get(address: &str, path: &str) -> String {
 
 #[tokio::test]
 async fn metrics_and_probes_are_served_until_the_application_ends() {
-    let (kafka, address) = (Fixture::new(1).await, free_address());
+    let (kafka, address) = (Fixture::new(1).await, free_address().to_string());
     let app = running(kafka.streams(count_by_key).metrics_listener(&address)).await;
     kafka.say("a a").await;
-    eventually("the commit", async || app.counters().processed == 2).await;
+    wait_until_async("the commit", async || app.counters().processed == 2).await;
     for probe in ["/health", "/serving", "/ready"] {
         assert_eq!(get(&address, probe).await, "200 ok");
     }
@@ -57,16 +55,16 @@ async fn metrics_and_probes_are_served_until_the_application_ends() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_commit_that_hangs_is_a_stall_with_a_lag() {
-    let (loses, address) = (Arc::new(Mutex::new(Loses::Nothing)), free_address());
+    let (loses, address) = (Arc::new(Mutex::new(Loses::Nothing)), free_address().to_string());
     let kafka = Fixture::on(broker_behind_proxy(Arc::clone(&loses)), 1).await;
     let app = running(kafka.streams(count_by_key).property("max.block.ms", 600_000).metrics_listener(&address)).await;
     *loses.lock().expect("a lock") = Loses::Responses;
     kafka.say("a a").await;
-    eventually("the stall", async || app.state() == StreamsState::Stalled && app.lag() == 2).await;
+    wait_until_async("the stall", async || app.state() == StreamsState::Stalled && app.lag() == 2).await;
     assert_says(&get(&address, "/ready").await, "503 a commit has been waiting");
     assert_eq!(get(&address, "/health").await, "200 ok");
     *loses.lock().expect("a lock") = Loses::Nothing;
-    eventually("the stall's end", async || app.state() == StreamsState::Running && app.lag() == 0).await;
+    wait_until_async("the stall's end", async || app.state() == StreamsState::Running && app.lag() == 0).await;
 }
 
 #[tokio::test]

@@ -8,8 +8,10 @@ use ottla::broker::TemporaryBroker;
 use ottla::client::TopicPartition;
 use ottla::client::admin::OffsetSpec;
 use ottla::streams::prelude::*;
+use test_support::programs::program;
+use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, COUNTS, Fixture, QUICK, TEXTS, assert_says, error_of, eventually, failure, running};
+use crate::fixture::{CHANGELOG, COUNTS, Fixture, QUICK, TEXTS, assert_says, error_of, failure, running};
 use crate::group::count_by_key;
 
 /// The count with so little memory that every commit goes to the file.
@@ -68,7 +70,7 @@ async fn a_file_from_before_a_reset_or_from_another_cluster_is_not_used() {
     run_for(&kafka, on_disk(&kafka), "a", 1).await;
     let old_file = fs::read(kafka.file("0_0")).expect("a file");
     let reset = ["--bootstrap-server", kafka.broker.address(), "--application-id", "app", "--input-topics", "words"];
-    let done = Command::new(env!("CARGO_BIN_EXE_ottla")).arg("streams-application-reset").args(reset).output().expect("it runs");
+    let done = program("ottla").arg("streams-application-reset").args(reset).output().expect("it runs");
     assert!(done.status.success(), "{done:?}");
     assert_eq!(run_for(&kafka, on_disk(&kafka), "b", 3).await, "a1 a1 b1");
 
@@ -140,7 +142,7 @@ async fn state_of_many_times_the_memory_is_restored_and_read_in_order() {
     streams().clean_up().expect("deleted");
     let app = running(streams()).await;
     kafka.say(&word(1999)).await;
-    eventually("the commit", async || app.counters().processed == 1).await;
+    wait_until_async("the commit", async || app.counters().processed == 1).await;
     let mut wanted = BTreeMap::<String, i64>::new();
     (0..3000).chain([1999]).for_each(|number| *wanted.entry(word(number)).or_default() += 1);
     let rows = app.store::<String, i64>("counts").expect("restored").all().expect("rows");
@@ -159,7 +161,7 @@ async fn a_restart_keeps_the_open_windows_that_their_changelog_has_deleted_for_t
         kafka.say_at(&app, &[("a", 1)]).await;
         kafka.say_at(&app, &[("a", 2)]).await;
         app.stop().await.expect("stopped");
-        eventually("the changelog's end", async || kafka.offset(CHANGELOG, 0, OffsetSpec::Latest).await == offsets).await;
+        wait_until_async("the changelog's end", async || kafka.offset(CHANGELOG, 0, OffsetSpec::Latest).await == offsets).await;
         kafka.admin.delete_records(&BTreeMap::from([(TopicPartition::new(CHANGELOG, 0), offsets)])).await;
         assert_eq!(kafka.offset(CHANGELOG, 0, OffsetSpec::Earliest).await, offsets);
 

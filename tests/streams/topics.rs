@@ -9,8 +9,9 @@ use ottla::client::admin::NewPartitions;
 use ottla::client::consumer::ConsumerGroupMetadata;
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
 use ottla::streams::prelude::*;
+use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_says, error_of, eventually, failure, running};
+use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_says, error_of, failure, running};
 use crate::group::count_by_key;
 
 pub(crate) async fn grow(kafka: &Fixture, topic: &str) {
@@ -67,13 +68,13 @@ async fn an_offset_that_is_committed_after_its_topic_was_made_again_skips_nothin
     let app = running(kafka.streams(copy).property("group.streams.heartbeat.interval.ms", 5000)).await;
     kafka.say_at(&app, &[("old", 1)]).await;
     // The group lists its first offset only once the marker of the transaction has reached it.
-    eventually("the offset", async || !kafka.committed().await.is_empty()).await;
+    wait_until_async("the offset", async || !kafka.committed().await.is_empty()).await;
     let offsets = kafka.committed().await;
     [&gate, &entered].into_iter().for_each(|flag| flag.store(false, Ordering::SeqCst));
     kafka.say("old").await;
-    eventually("the closure", async || entered.load(Ordering::SeqCst)).await;
+    wait_until_async("the closure", async || entered.load(Ordering::SeqCst)).await;
     kafka.delete("words").await;
-    eventually("the end of the offsets", async || kafka.committed().await.is_empty()).await;
+    wait_until_async("the end of the offsets", async || kafka.committed().await.is_empty()).await;
     kafka.create("words", 1, &[]).await;
     kafka.say("a b c").await;
     // As if the application's own commit had been slow.
@@ -85,7 +86,7 @@ async fn an_offset_that_is_committed_after_its_topic_was_made_again_skips_nothin
     late.commit_transaction().await.expect("committed");
 
     gate.store(true, Ordering::SeqCst);
-    eventually("the last record", async || kafka.texts("out", 1).await.concat().ends_with('c')).await;
+    wait_until_async("the last record", async || kafka.texts("out", 1).await.concat().ends_with('c')).await;
     assert_eq!(kafka.texts("out", 1).await.concat().trim_start_matches("old"), "abc");
 }
 
@@ -97,9 +98,9 @@ async fn a_store_whose_changelog_is_deleted_starts_empty_here_as_it_would_elsewh
     kafka.counts(1).await;
     let count = || app.store::<String, i64>("counts").and_then(|rows| rows.get(&"a".into()));
     // The store is also empty until the commit has reached it.
-    eventually("the row", async || count() == Ok(Some(1))).await;
+    wait_until_async("the row", async || count() == Ok(Some(1))).await;
     kafka.delete(CHANGELOG).await;
-    eventually("an empty store", async || count() == Ok(None)).await;
+    wait_until_async("an empty store", async || count() == Ok(None)).await;
     kafka.say("a").await;
     assert_eq!(kafka.counts(2).await, "a1 a1");
 }
@@ -126,7 +127,7 @@ async fn latest_skips_nothing_of_a_partition_that_is_added_while_the_application
     let (copy, entered, gate) = gated_copy();
     let _app = running(kafka.streams(copy).property("auto.offset.reset", "latest")).await;
     kafka.say("first").await;
-    eventually("the closure", async || entered.load(Ordering::SeqCst)).await;
+    wait_until_async("the closure", async || entered.load(Ordering::SeqCst)).await;
     grow(&kafka, "words").await;
     kafka.send([ProducerRecord { topic: "words", partition: Some(1), value: Some(b"new"), ..Default::default() }]).await;
     gate.store(true, Ordering::SeqCst);
@@ -141,7 +142,7 @@ async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
     let app = running(kafka.streams(count_by_key).property("auto.offset.reset", "latest")).await;
     let committed =
         async || kafka.admin.list_group_offsets("app", None, true).await.expect("listed").into_values().flatten().flatten().next();
-    eventually("the commit", async || committed().await.is_some_and(|it| it.offset == 1)).await;
+    wait_until_async("the commit", async || committed().await.is_some_and(|it| it.offset == 1)).await;
     app.stop().await.expect("stopped");
 
     kafka.say("gone kept").await;

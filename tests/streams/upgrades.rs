@@ -7,8 +7,9 @@ use ottla::client::consumer::ConsumerGroupMetadata;
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
 use ottla::streams::StreamsState;
 use ottla::streams::prelude::*;
+use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, WORDS, assert_says, eventually, failure, running, word_count};
+use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, WORDS, assert_says, failure, running, word_count};
 use crate::group::count_by_key;
 
 const REPARTITION: &str = "app-counts-repartition";
@@ -27,7 +28,7 @@ async fn a_changelog_keeps_a_window_that_has_grown_and_never_gets_shorter() {
         let app = running(kafka.streams(|app| drop(app.stream(WORDS).group_by(String::clone).window(windows).count("counts")))).await;
         app.stop().await.expect("stopped");
         let wanted = (kept * DAY_MS).to_string();
-        eventually("the retention", async || kafka.config(CHANGELOG, "retention.ms").await == wanted).await;
+        wait_until_async("the retention", async || kafka.config(CHANGELOG, "retention.ms").await == wanted).await;
     }
 }
 
@@ -70,7 +71,7 @@ async fn a_changelog_that_deletes_what_its_store_needs_gets_a_warning() {
     let app = running(streams.property("repartition.purge.interval.ms", 20)).await;
     kafka.say_at(&app, &[("a", 1)]).await;
     let warnings = || app.tasks().into_iter().flat_map(|task| task.warnings).collect::<Vec<_>>();
-    eventually("the warnings", async || warnings().len() >= 2).await;
+    wait_until_async("the warnings", async || warnings().len() >= 2).await;
     let [table, windows] = &warnings()[..] else { panic!("{:?}", warnings()) };
     assert_says(table, "app-counts-changelog deletes records 604800000 ms after their timestamps. Set its cleanup.policy to compact");
     assert_says(windows, "a restore of old may lose rows");
@@ -96,7 +97,7 @@ async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
     let record = ProducerRecord { topic: REPARTITION, key: Some(b"a"), value: Some(b"a"), ..Default::default() };
     zombie.send(record).await.expect("accepted").wait().await.expect("delivered");
     zombie.abort_transaction().await.expect("aborted");
-    eventually("the marker", async || kafka.offset(REPARTITION, 0, OffsetSpec::Latest).await == 3).await;
+    wait_until_async("the marker", async || kafka.offset(REPARTITION, 0, OffsetSpec::Latest).await == 3).await;
     let _app = running(kafka.streams(count_by_key)).await;
     kafka.say("a").await;
     assert_eq!(kafka.counts(2).await, "a1 a2");
@@ -144,7 +145,7 @@ async fn the_handler_skips_exactly_the_results_that_the_topic_refuses_now() {
     let app = running(streams.on_error(Stage::Production, |_| Response::Resume)).await;
     let say = async |sizes: &str, processed: u64| {
         kafka.say(sizes).await;
-        eventually("the commit", async || app.error().is_some() || app.counters().processed == processed).await;
+        wait_until_async("the commit", async || app.error().is_some() || app.counters().processed == processed).await;
         assert_eq!(app.error(), None);
     };
     // A batch has 70 bytes besides such a value.
@@ -168,7 +169,7 @@ async fn records_whose_commit_is_under_way_are_not_taken_for_unprocessed() {
     former.send_offsets_to_transaction(&at(2), &ConsumerGroupMetadata::new("app")).await.expect("sent");
 
     let app = kafka.streams(count_by_key).start().await.expect("started");
-    eventually("the assignment", async || app.state() != StreamsState::Rebalancing).await;
+    wait_until_async("the assignment", async || app.state() != StreamsState::Rebalancing).await;
     // An application that does not wait for the transaction fails meanwhile.
     drop(tokio::time::timeout(Duration::from_millis(500), app.ended()).await);
     former.commit_transaction().await.expect("committed");

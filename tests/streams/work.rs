@@ -6,8 +6,9 @@ use ottla::client::ProducerRecord;
 use ottla::client::admin::OffsetSpec;
 use ottla::streams::prelude::*;
 use ottla::streams::{StreamsPool, StreamsState};
+use test_support::wait::wait_until_async;
 
-use crate::fixture::{Fixture, TEXTS, WORDS, assert_says, eventually, failure, running, word_count};
+use crate::fixture::{Fixture, TEXTS, WORDS, assert_says, failure, running, word_count};
 
 const OUT: Topic<(), String> = Topic::new("out");
 
@@ -31,10 +32,10 @@ async fn processed_records_of_a_repartition_topic_are_deleted() {
     let kafka = Fixture::new(1).await;
     let app = running(kafka.streams(word_count).property("repartition.purge.interval.ms", 20)).await;
     kafka.say("a b c").await;
-    eventually("the purge", async || kafka.offset("app-counts-repartition", 0, OffsetSpec::Earliest).await >= 3).await;
+    wait_until_async("the purge", async || kafka.offset("app-counts-repartition", 0, OffsetSpec::Earliest).await >= 3).await;
     assert_eq!(kafka.counts(3).await, "a1 b1 c1");
     assert_eq!(kafka.offset("words", 0, OffsetSpec::Earliest).await, 0);
-    eventually("no lag", async || app.lag() == 0 && app.tasks().iter().all(|task| task.stream_time.is_some())).await;
+    wait_until_async("no lag", async || app.lag() == 0 && app.tasks().iter().all(|task| task.stream_time.is_some())).await;
 }
 
 #[tokio::test]
@@ -105,8 +106,10 @@ async fn a_global_table_is_complete_before_the_first_record_and_stays_up_to_date
     let app = running(streams()).await;
     assert_eq!(kafka.texts("out", 3).await, ["A", "B", "C"]);
     kafka.say_to("known", "x").await;
-    eventually("the new row", async || app.store::<String, String>("known").and_then(|rows| rows.get(&"x".into())) == Ok(Some("x".into())))
-        .await;
+    wait_until_async("the new row", async || {
+        app.store::<String, String>("known").and_then(|rows| rows.get(&"x".into())) == Ok(Some("x".into()))
+    })
+    .await;
     app.stop().await.expect("stopped");
 
     assert!(kafka.file("global").exists());
@@ -172,11 +175,11 @@ async fn a_quiet_task_keeps_committing_so_that_its_offsets_do_not_expire() {
         let kafka = Fixture::new(1).await;
         let streams = kafka.streams(word_count).property("processing.guarantee", guarantee);
         let _app = running(streams.property("max.poll.interval.ms", 500)).await;
-        eventually("the offsets of both tasks", async || kafka.committed().await.len() == 2).await;
+        wait_until_async("the offsets of both tasks", async || kafka.committed().await.len() == 2).await;
         let written = async || kafka.offset("__consumer_offsets", 0, OffsetSpec::Latest).await;
         // This is more than the rest of that commit.
         let enough = written().await + 2;
-        eventually("the next commit", async || written().await >= enough).await;
+        wait_until_async("the next commit", async || written().await >= enough).await;
     }
 }
 
@@ -189,12 +192,12 @@ async fn a_short_run_without_records_commits_its_offsets_again() {
     };
     let app = running(streams()).await;
     kafka.say("a").await;
-    eventually("the commit of both tasks", async || app.counters().processed == 2).await;
+    wait_until_async("the commit of both tasks", async || app.counters().processed == 2).await;
     app.stop().await.expect("stopped");
     // Only a commit of the application gives an offset metadata.
     let bare = kafka.committed().await.into_iter().map(|(partition, committed)| (partition, committed.offset.into())).collect();
     kafka.admin.alter_group_offsets("app", &bare).await.into_values().for_each(|set| set.expect("set"));
 
     let _app = running(streams()).await;
-    eventually("the next commit", async || kafka.committed().await.values().all(|committed| !committed.metadata.is_empty())).await;
+    wait_until_async("the next commit", async || kafka.committed().await.values().all(|committed| !committed.metadata.is_empty())).await;
 }

@@ -1,8 +1,8 @@
 //! Ends a test program that hangs, whatever its tests wait for: a child, a line or a channel.
 //!
-//! `cargo test` has no time limit, and one thread cannot stop another. So each test program has
-//! this module, and the fixtures that start a process or a broker call [`watch`]. A test that hangs
-//! leaves the others to finish. Then no test begins any more, and the watchdog ends the program.
+//! `cargo test` has no time limit, and one thread cannot stop another. So the fixtures that start a
+//! process or a broker call [`watch`]. A test that hangs leaves the others to finish. Then no test
+//! begins any more, and the watchdog ends the program.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The variable that sets another limit, as a debugger needs it.
-pub(crate) const LIMIT_VARIABLE: &str = "OTTLA_TEST_LIMIT_SECONDS";
+pub const LIMIT_VARIABLE: &str = "OTTLA_TEST_LIMIT_SECONDS";
 /// Long enough that only a hang reaches it.
 const LIMIT_SECONDS: u64 = 600;
 
 /// Starts the watchdog, and tells it that the calling test has begun.
-pub(crate) fn watch() {
+pub fn watch() {
     static BEGUN: LazyLock<Sender<String>> = LazyLock::new(|| {
         let seconds = std::env::var(LIMIT_VARIABLE).map_or(LIMIT_SECONDS, |text| text.parse().expect("a number of seconds"));
         let (sender, receiver) = mpsc::channel();

@@ -8,9 +8,9 @@ use ottla::protocol::api_key::Api;
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
 use ottla::protocol::records::Records;
+use test_support::records::batch_of;
 
 use super::*;
-use crate::broker::batch_of;
 
 const C: Resource = Resource::CLUSTER;
 const T: Resource = Resource { resource_type: ResourceType::Topic, name: "t" };

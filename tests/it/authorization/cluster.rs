@@ -1,5 +1,7 @@
 //! Requests that a broker forwards, and controllers that have not loaded the ACLs yet.
 
+use test_support::wait::wait_until;
+
 use super::*;
 
 const BROKER: &str = "process.roles=broker\nnode.id=2\nlisteners=CLIENTS://127.0.0.1:0\n";
@@ -23,7 +25,7 @@ fn the_controller_judges_a_forwarded_request_as_its_client() {
     assert_eq!(alice.errors(&request!(MetadataRequest { topics[{ name: "auto" }] }), 12), [ErrorCode::UnknownTopicOrPartition]);
     // The broker may answer before the controller has decided.
     let denial = "User:alice is Denied operation = CREATE from host = 127.0.0.1 on resource = Topic:LITERAL:auto";
-    eventually(|| controller.log().contains(denial));
+    wait_until("the controller logs the denial", || controller.log().contains(denial));
 }
 
 #[test]
@@ -34,7 +36,7 @@ fn a_broker_can_have_its_rights_from_acls() {
     let broker = Node::planned(controller.controller, "node", &format!("{AUTHORIZER}{BROKER}")).run();
     broker.allow(&[(All, topic("auto"))]);
     let mut alice = broker.connect("alice");
-    eventually(|| alice.errors(&request!(MetadataRequest { topics[{ name: "auto" }] }), 12).is_empty());
+    wait_until("the topic is created", || alice.errors(&request!(MetadataRequest { topics[{ name: "auto" }] }), 12).is_empty());
     assert_eq!(alice.produce("auto", 0, batch(&["x"]), -1).error_code, 0);
     broker.allow(&[]);
     assert_eq!(alice.fetch("auto", 0, 0).error_code, TOPIC_DENIED.code());
@@ -49,5 +51,5 @@ fn only_super_users_are_served_until_the_quorum_has_a_leader() {
     assert_eq!((ask(first, "admin"), ask(first, "alice")), (vec![], vec![ErrorCode::UnknownServerError]));
     assert!(alone.log().contains("add it to super.users"));
     let _other = controller(second, &format!("{common}node.id=2"));
-    eventually(|| ask(first, "alice").is_empty() && ask(second, "alice").is_empty());
+    wait_until("both brokers have the ACL", || ask(first, "alice").is_empty() && ask(second, "alice").is_empty());
 }

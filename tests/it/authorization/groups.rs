@@ -1,5 +1,7 @@
 //! Groups, and the topics that a client could reach or see through them.
 
+use test_support::wait::wait_until;
+
 use super::*;
 
 fn read_group() -> Right {
@@ -35,7 +37,7 @@ fn a_regular_expression_matches_only_visible_topics() {
         group_id: "g", member_id: "m", rebalance_timeout_ms = 60_000, subscribed_topic_regex: ".*", topic_partitions = Some(Vec::new())
     });
     let mut assigned = Vec::new();
-    eventually(|| {
+    wait_until("the member has an assignment", || {
         let response = alice.call(&beat, 1);
         beat.member_epoch = response.member_epoch;
         assigned.extend(response.assignment.iter().flat_map(|it| &it.topic_partitions).map(|it| it.topic_id));
@@ -57,7 +59,7 @@ fn a_revoked_right_ends_in_a_share_session() {
     let (node, mut alice) = alice_with(&[read_group(), (Read, topic("t"))]);
     let id = node.topic_id("t");
     let mut beat = request!(ShareGroupHeartbeatRequest { group_id: "g", member_id: "m", subscribed_topic_names: "t" });
-    eventually(|| {
+    wait_until("the member has an assignment", || {
         let response = alice.call(&beat, 1);
         beat.member_epoch = response.member_epoch;
         response.assignment.is_some_and(|it| !it.topic_partitions.is_empty())
@@ -110,6 +112,6 @@ fn internal_topics_of_streams_need_the_members_right() {
     node.allow(&rights);
     assert!(node.topic_id("store").is_zero());
     assert_eq!(alice.errors(&join, 0), []);
-    eventually(|| !node.topic_id("store").is_zero());
+    wait_until("the topic is created", || !node.topic_id("store").is_zero());
     assert_hidden_with_its_topics(&node, &request!(StreamsGroupDescribeRequest { group_ids: "g" }), 0);
 }

@@ -13,21 +13,22 @@ mod walk;
 
 use std::fs::File;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use ottla::common::uuid::Uuid;
 use ottla::protocol::acls::AclOperation::{self, *};
 use ottla::protocol::acls::{AclPermissionType, PatternType};
-use ottla::protocol::codec::{Message, Request};
+use ottla::protocol::codec::Request;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::create_acls_request::AclCreation;
 use ottla::protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla::protocol::messages::*;
 use ottla::security::acl::Resource;
 use tempfile::TempDir;
-
-use crate::broker::free_address;
-use crate::broker::{Broker, Connection, batch, command};
+use test_support::broker::{Broker, command};
+use test_support::connection::Connection;
+use test_support::ports::free_address;
+use test_support::records::batch;
+use test_support::wait::wait_until;
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin\n";
 const TOPIC_DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
@@ -68,7 +69,7 @@ impl Node {
         );
         let node = Node { process: None, controller, dir };
         std::fs::write(node.properties(), text).expect("written");
-        crate::cluster::tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &node.properties()]);
+        test_support::programs::tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &node.properties()]);
         node
     }
 
@@ -100,8 +101,10 @@ impl Node {
         let summary = request!(ReadShareGroupStateSummaryRequest { group_id: "g", topics[{ topic_id = id, partitions[{}] }] });
         let (group, transaction) =
             (request!(DescribeGroupsRequest { groups: "g" }), request!(DescribeTransactionsRequest { transactional_ids: "x" }));
-        eventually(|| admin.errors(&summary, 1).is_empty() && admin.errors(&group, 5).is_empty());
-        eventually(|| admin.errors(&transaction, 0) == [ErrorCode::TransactionalIdNotFound]);
+        wait_until("the group and share coordinators have loaded", || {
+            admin.errors(&summary, 1).is_empty() && admin.errors(&group, 5).is_empty()
+        });
+        wait_until("the transaction coordinator has loaded", || admin.errors(&transaction, 0) == [ErrorCode::TransactionalIdNotFound]);
         node
     }
 
@@ -132,15 +135,6 @@ fn alice_with(rights: &[Right]) -> (Node, Connection) {
     node.allow(rights);
     let alice = node.connect("alice");
     (node, alice)
-}
-
-impl Connection {
-    /// The errors in the response to a request.
-    fn errors<R: Request>(&mut self, request: &R, version: i16) -> Vec<ErrorCode> {
-        let mut errors = Vec::new();
-        self.call(request, version).each_error_code(&mut |code| errors.extend((code != 0).then(|| ErrorCode::from_code(code))));
-        errors
-    }
 }
 
 fn log_in(address: SocketAddr, user: &str) -> Connection {
@@ -175,13 +169,4 @@ fn topic(name: &'static str) -> Resource<'static> {
 
 fn new_topic(name: &str) -> CreateTopicsRequest {
     request!(CreateTopicsRequest { topics[{ name: name, num_partitions = 1, replication_factor = 1 }] })
-}
-
-#[track_caller]
-fn eventually(mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < end, "it does not happen");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }

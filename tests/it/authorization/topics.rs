@@ -1,8 +1,10 @@
 //! Requests that name allowed and denied topics together, and what a client learns about the latter.
 
+use test_support::connection::{fetch_request, only_partition, produce_request};
+use test_support::records::values;
+
 use super::cases::transactional_records;
 use super::*;
-use crate::broker::{fetch_request, only_partition, produce_request, values};
 
 const DENIED: i16 = 29;
 

@@ -1,5 +1,7 @@
 //! Topics and configs over the wire: made, described, changed, refused, kept.
 
+use std::time::Duration;
+
 use ottla::protocol::messages::alter_configs_request;
 use ottla::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla::protocol::messages::create_topics_request::CreatableReplicaAssignment;
@@ -10,6 +12,11 @@ use ottla::protocol::messages::describe_topic_partitions_request::TopicRequest;
 use ottla::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla::protocol::messages::*;
+use test_support::broker::Broker;
+use test_support::connection::Connection;
+use test_support::files::data_dir;
+use test_support::records::batch;
+use test_support::wait::TIMEOUT;
 
 use super::*;
 
@@ -258,7 +265,7 @@ fn producers_expire_by_the_config_that_is_in_force() {
         assert_eq!(connection.produce("t", 0, builder.finish().expect("a batch"), -1).error_code, 0);
         let topic = describe_producers_request::TopicRequest { name: "t".to_owned(), partition_indexes: vec![0], ..Default::default() };
         let request = DescribeProducersRequest { topics: vec![topic], ..Default::default() };
-        let deadline = std::time::Instant::now() + PATIENCE;
+        let deadline = std::time::Instant::now() + TIMEOUT;
         while !connection.call(&request, 0).topics[0].partitions[0].active_producers.is_empty() {
             assert!(std::time::Instant::now() < deadline, "the producer is never forgotten");
             std::thread::sleep(Duration::from_millis(5));
@@ -281,7 +288,7 @@ fn compaction_does_not_wait_for_the_other_work_on_logs() {
     let mut connection = broker.connect();
     let configs = [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0.01")];
     connection.create_topic_with("t", 1, &configs);
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     let mut produced = 0;
     // A segment ends by the time between its records.
     let mut timestamp = 1_700_000_000_000;
@@ -378,7 +385,7 @@ fn the_interval_between_assignments_of_groups_changes_without_a_restart() {
             topic_partitions: Some(Vec::new()),
             ..Default::default()
         };
-        let deadline = std::time::Instant::now() + PATIENCE;
+        let deadline = std::time::Instant::now() + TIMEOUT;
         loop {
             let response = connection.call(&request, 1);
             match code(response.error_code) {

@@ -12,6 +12,10 @@ use ottla::protocol::messages::list_offsets_response::ListOffsetsPartitionRespon
 use ottla::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use ottla::protocol::messages::*;
+use test_support::broker::Broker;
+use test_support::connection::{Connection, fetch_request, only_partition, produce_request};
+use test_support::records::{batch, batch_of, values};
+use test_support::wait::TIMEOUT;
 
 use super::*;
 
@@ -274,7 +278,7 @@ fn a_long_poll_ends_when_data_arrives() {
     writer.create_topic("t", 2);
     let mut request = fetch_request("t", 0, 0);
     // Far longer than the test's patience: only data can end it.
-    request.max_wait_ms = 10 * PATIENCE.as_millis() as i32;
+    request.max_wait_ms = 10 * TIMEOUT.as_millis() as i32;
     reader.send(&request, 12);
     writer.produce("t", 1, batch(&["elsewhere"]), 1);
     writer.produce("t", 0, batch(&["here"]), 1);

@@ -8,6 +8,9 @@ use ottla::protocol::messages::elect_leaders_request::TopicPartitions;
 use ottla::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla::protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla::protocol::messages::*;
+use test_support::broker::{Broker, command};
+use test_support::connection::Connection;
+use test_support::wait::wait_until;
 
 use super::*;
 
@@ -31,7 +34,7 @@ fn the_quorum_is_this_node() {
     let request = DescribeQuorumRequest { topics: vec![topic("__cluster_metadata")], ..Default::default() };
     let mut response = DescribeQuorumResponse::default();
     // The node may have appended a record of its own that it has not committed yet.
-    hung_disks::wait_until("all is committed", || {
+    wait_until("all is committed", || {
         response = connection.call(&request, 2);
         let quorum = &response.topics[0].partitions[0];
         quorum.current_voters.iter().all(|voter| voter.log_end_offset == quorum.high_watermark)

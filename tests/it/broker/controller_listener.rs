@@ -1,9 +1,13 @@
 //! The listener for controllers of a node that is both, and what is served there.
 
+use std::net::SocketAddr;
+
 use ottla::protocol::api_key::ApiKey;
 use ottla::protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
-
-use super::*;
+use test_support::broker::{Broker, command};
+use test_support::connection::{Connection, produce_request};
+use test_support::ports::free_address;
+use test_support::records::batch;
 
 /// A node with the listeners of Kafka's example `server.properties`, on free ports, and the address
 /// of its controller.

@@ -4,12 +4,18 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
+use std::path::Path;
+use std::path::PathBuf;
 use std::process::Output;
 
 use ottla::common::random::Random;
 use ottla::protocol::batch::{Batches, ControlRecord};
 use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla::protocol::messages::{ListOffsetsRequest, MetadataRequest};
+use test_support::broker::{Broker, command};
+use test_support::connection::{Connection, fetch_request, only_partition};
+use test_support::files::{copy_dir, data_dir};
+use test_support::records::{batch, batch_of};
 
 use super::*;
 
@@ -30,8 +36,7 @@ fn killed_broker() -> (tempfile::TempDir, PathBuf) {
 }
 
 fn value(n: i64) -> String {
-    let mut random = Random::new(n as u64);
-    format!("{n} ") + &(0..PADDING).map(|_| char::from(b'a' + random.below(26) as u8)).collect::<String>()
+    format!("{n} ") + &format!("{n:010}").repeat(PADDING / 10)
 }
 
 /// Every file below a directory, with its content.

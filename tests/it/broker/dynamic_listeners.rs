@@ -1,7 +1,14 @@
 //! Listeners that are opened and closed while the broker runs.
 
+use std::net::TcpStream;
+
 use ottla::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla::protocol::messages::{IncrementalAlterConfigsRequest, MetadataRequest};
+use test_support::broker::Broker;
+use test_support::connection::Connection;
+use test_support::files::data_dir;
+use test_support::ports::free_address;
+use test_support::wait::wait_until;
 
 use super::*;
 
@@ -22,15 +29,6 @@ fn alter(connection: &mut Connection, changes: &[(&str, i8, Option<&str>)]) -> (
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
     let answer = connection.call(&request, 1).responses.remove(0);
     (ErrorCode::from_code(answer.error_code), answer.error_message)
-}
-
-/// Waits until this holds.
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let begun = std::time::Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < PATIENCE, "never: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// The ports of the brokers that clients of this connection are told.

@@ -1,8 +1,13 @@
 //! `flush.messages` over the wire: what is answered before a sync, and the order of requests that share one.
 
+use std::time::Duration;
 use std::time::Instant;
 
 use ottla::protocol::messages::ProduceResponse;
+use test_support::broker::Broker;
+use test_support::connection::{Connection, fetch_request, only_partition, produce_request};
+use test_support::records::{batch, values};
+use test_support::wait::TIMEOUT;
 
 use super::*;
 
@@ -63,7 +68,7 @@ fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
     let (records, acks) = (batch(&["held"]), [1, -1, 1, -1, 1]);
     let all_appended = size() + (acks.len() * records.len()) as u64;
     acks.into_iter().for_each(|acks| connection.send(&produce_request("t", 0, records.clone(), acks), 9));
-    let gives_up = Instant::now() + PATIENCE;
+    let gives_up = Instant::now() + TIMEOUT;
     while size() < all_appended {
         assert!(Instant::now() < gives_up, "the requests behind the first are not appended");
         std::thread::sleep(Duration::from_millis(5));

@@ -3,6 +3,9 @@
 use ottla::protocol::codec::Request;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
+use test_support::broker::Broker;
+use test_support::connection::{Connection, produce_request};
+use test_support::records::{batch, values};
 
 use super::*;
 

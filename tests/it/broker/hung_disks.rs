@@ -5,24 +5,21 @@ use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::{DeleteTopicsRequest, DescribeLogDirsRequest, MetadataRequest, ProduceRequest};
 use rustix::process::Signal;
 use tempfile::TempDir;
+use test_support::broker::{Broker, command};
+use test_support::connection::{Connection, produce_request};
+use test_support::ports::free_address;
+use test_support::records::batch;
+use test_support::wait::wait_until;
 
-use super::{Broker, Connection, PATIENCE, batch, command, free_address, metrics, produce_request};
+use super::metrics;
 
 const NEVER_MS: u32 = 3_600_000;
-
-pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < PATIENCE, "never: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
 
 /// Runs `mkfifo`, because rustix has no call for that on macOS. It waits while a node is writing a
 /// temporary file of that name.
@@ -100,8 +97,8 @@ impl Node {
 
 /// Waits for a node to end by itself, and returns the last line of its log.
 pub(crate) fn last_words(mut broker: Broker, log: &Path) -> String {
-    wait_until("the node ends", || broker.child.try_wait().expect("a child").is_some());
-    assert_eq!(broker.child.wait().expect("ended").code(), Some(1));
+    wait_until("the node ends", || broker.process.try_wait().expect("a child").is_some());
+    assert_eq!(broker.process.wait().expect("ended").code(), Some(1));
     std::fs::read_to_string(log).expect("read").lines().last().expect("a line").to_owned()
 }
 

@@ -4,8 +4,11 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use ottla::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla::protocol::messages::{AlterReplicaLogDirsRequest, CreatePartitionsRequest, DescribeLogDirsRequest};
-
-use super::{Broker, Connection, batch, command, data_dir, values};
+use test_support::broker::{Broker, command};
+use test_support::connection::Connection;
+use test_support::files::data_dir;
+use test_support::records::{batch, values};
+use test_support::wait::wait_until;
 
 fn move_to(connection: &mut Connection, path: &str, partitions: &[i32]) -> Vec<ErrorCode> {
     let topics = vec![AlterReplicaLogDirTopic { name: "t".to_owned(), partitions: partitions.to_vec(), ..Default::default() }];
@@ -133,10 +136,10 @@ fn a_few_large_records_obey_the_limit_for_moves() {
     (0..3).for_each(|_| drop(connection.produce("t", 0, batch(&[&"x".repeat(700_000)]), -1)));
     let limit = "replica.alter.log.dirs.io.max.bytes.per.second=1024";
     let server = broker.address.to_string();
-    crate::cluster::tool("kafka-configs", &["--bootstrap-server", &server, "--alter", "--broker", "1", "--add-config", limit]);
+    test_support::programs::tool("kafka-configs", &["--bootstrap-server", &server, "--alter", "--broker", "1", "--add-config", limit]);
     let to = dirs.iter().find(|dir| **dir != placed(&mut connection)[0].0).expect("the other one");
     assert_eq!(move_to(&mut connection, to, &[0]), [ErrorCode::None]);
-    super::hung_disks::wait_until("the first batch is copied", || {
+    wait_until("the first batch is copied", || {
         let response = connection.call(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4);
         response.results.iter().filter(|dir| dir.log_dir == *to).flat_map(|dir| &dir.topics).any(|it| it.partitions[0].partition_size > 0)
     });

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use super::command;
+use test_support::broker::command;
 
 #[test]
 fn the_log_may_be_json() {

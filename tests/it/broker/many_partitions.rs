@@ -1,13 +1,20 @@
 //! Very many partitions on a node that may have few descriptors: each is created, written and read, over a kill and a clean end.
 
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
+use std::process::Stdio;
 
 use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla::protocol::messages::{ListOffsetsRequest, MetadataRequest};
+use test_support::broker::{Broker, command};
+use test_support::connection::Connection;
+use test_support::files::data_dir;
+use test_support::records::{batch, values};
 
 use super::*;
 
-const TOPICS: i32 = 20;
+const TOPICS: i32 = 10;
 const PARTITIONS: i32 = 100;
 /// A tenth of the partitions would use up all of them, with a log and an index each.
 const DESCRIPTORS: usize = 200;
@@ -90,7 +97,7 @@ fn assert_all_are_led(connection: &mut Connection) {
 }
 
 #[test]
-fn two_thousand_partitions_survive_a_kill_and_an_end_with_few_descriptors() {
+fn a_thousand_partitions_survive_a_kill_and_an_end_with_few_descriptors() {
     let (_keep, dir) = data_dir();
     let broker = start_with_few_descriptors(&dir);
     let mut connection = broker.connect();

@@ -7,9 +7,12 @@ use std::time::{Duration, Instant};
 
 use ottla::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use ottla::protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
+use test_support::broker::{Broker, command};
+use test_support::connection::Connection;
+use test_support::records::{batch, values};
+use test_support::wait::{TIMEOUT, wait_until};
 
 use super::exposition::Page;
-use super::{Broker, Connection, PATIENCE, batch, command, values};
 
 /// A broker with the `host:port` of its endpoint.
 fn start() -> (Broker, String) {
@@ -20,7 +23,7 @@ fn start_with(args: &[&str]) -> (Broker, String) {
     let mut command = command(&["--ephemeral", "--override", "metrics.listener=127.0.0.1:0"]);
     let command = command.args(args).env("KAFKA_LOG", "info").args(["--listen", "127.0.0.1:0"]);
     let mut broker = Broker::start_command(command.stderr(Stdio::piped()));
-    let log = BufReader::new(broker.child.stderr.take().expect("a log"));
+    let log = BufReader::new(broker.process.stderr.take().expect("a log"));
     let mut lines = log.lines().map(|line| line.expect("UTF-8"));
     let line = lines.find(|line| line.contains("metrics on http://")).expect("the address of the endpoint");
     let address = line.split("http://").nth(1).and_then(|rest| rest.split('/').next()).expect("an address").to_owned();
@@ -32,7 +35,7 @@ fn start_with(args: &[&str]) -> (Broker, String) {
 /// The head and the body of the answer to `request`, such as `GET /metrics`.
 fn http(address: &str, request: &str, header: Option<&str>) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("the endpoint listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
     let header = header.map(|header| format!("{header}\r\n")).unwrap_or_default();
     write!(stream, "{request} HTTP/1.1\r\nHost: {address}\r\n{header}Connection: close\r\n\r\n").expect("sent");
     let mut answer = String::new();
@@ -50,7 +53,7 @@ pub(crate) fn get(address: &str, request: &str) -> (String, String) {
 /// Returns the first page that has the quorum's series. A scrape leaves them out if the quorum's thread is busy for a second.
 pub(crate) fn page_with_quorum(address: &str) -> String {
     let mut page = String::new();
-    super::hung_disks::wait_until("a scrape has the quorum's series", || {
+    wait_until("a scrape has the quorum's series", || {
         page = get(address, "GET /metrics").1;
         page.contains("kafka_controller_kafkacontroller_activecontrollercount")
     });
@@ -156,7 +159,7 @@ fn commit(client: &mut Connection, group: &str, topic: &str, offset: i64) {
         if error_code == 0 {
             return;
         }
-        assert!(started.elapsed() < PATIENCE, "no coordinator: error {error_code}");
+        assert!(started.elapsed() < TIMEOUT, "no coordinator: error {error_code}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -7,8 +7,9 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
-
-use super::{Broker, batch, command};
+use test_support::broker::{Broker, command};
+use test_support::programs::program;
+use test_support::records::batch;
 
 /// A user's home, and a disk with the data in `disk/data`.
 struct Machine(TempDir);
@@ -98,7 +99,7 @@ fn a_directory_that_is_formatted_on_purpose_starts() {
     machine.start(BY_FILE).kill();
     machine.rename("disk", "unmounted");
     machine.refuses(&[BY_FILE, &["--override", "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2"]].concat(), "or format it with");
-    let mut storage = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut storage = program("ottla");
     storage.args(["storage", "format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", "server.properties"]).current_dir(&machine.0);
     let format = storage.output().expect("it runs");
     assert!(format.status.success(), "{format:?}");

@@ -4,6 +4,10 @@
 
 use ottla::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla::protocol::messages::*;
+use test_support::broker::Broker;
+use test_support::connection::{Connection, fetch_request, produce_request};
+use test_support::files::data_dir;
+use test_support::records::batch;
 
 use super::*;
 

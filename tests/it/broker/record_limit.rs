@@ -3,9 +3,10 @@
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
 use ottla::protocol::error_code::ErrorCode;
+use test_support::broker::Broker;
+use test_support::connection::Connection;
 
 use super::admin::alter;
-use super::{Broker, Connection};
 
 const LIMIT: &str = "max.decompressed.message.bytes";
 const TOPIC: i8 = 2;

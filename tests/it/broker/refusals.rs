@@ -1,12 +1,16 @@
 //! What a node will not start on: it says so in one line, with Kafka's exit code, and leaves every file of the directory as it was.
 
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::path::PathBuf;
 
 use ottla::metadata::format::{Formatting, NewDirectory};
 use ottla::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla::protocol::messages::{ConfigRecord, FeatureLevelRecord, TopicRecord, ZkMigrationStateRecord};
 use ottla::raft::control::{data_batch, read_batches};
 use ottla::raft::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
+use test_support::broker::{Broker, command};
+use test_support::programs::program;
 
 use super::*;
 
@@ -77,7 +81,7 @@ impl Node {
 
 /// Returns the exit code and the standard output of `ottla check`.
 pub(super) fn check(words: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_ottla")).arg("check").args(words).output().expect("it runs");
+    let output = program("ottla").arg("check").args(words).output().expect("it runs");
     (output.status.code(), String::from_utf8(output.stdout).expect("text"))
 }
 

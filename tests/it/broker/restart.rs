@@ -1,8 +1,11 @@
 //! What an acknowledgement promises: the record is there after the broker was killed, or ended, and started again on its directory.
 
 use ottla::protocol::messages::DeleteTopicsRequest;
-
-use super::*;
+use test_support::broker::Broker;
+use test_support::connection::fetch_request;
+use test_support::files::data_dir;
+use test_support::records::{batch, values};
+use test_support::wait::TIMEOUT;
 
 #[test]
 fn acknowledged_records_survive_a_kill() {
@@ -46,7 +49,7 @@ fn a_waiting_fetch_does_not_hold_up_the_end() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     let mut request = fetch_request("t", 0, 0);
-    request.max_wait_ms = 10 * PATIENCE.as_millis() as i32;
+    request.max_wait_ms = 10 * TIMEOUT.as_millis() as i32;
     connection.send(&request, 12);
     assert_eq!(broker.terminate(), Some(0));
     assert!(connection.is_closed());

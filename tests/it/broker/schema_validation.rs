@@ -11,12 +11,18 @@ use ottla::protocol::messages::ProduceRequest;
 use ottla::protocol::messages::produce_response::PartitionProduceResponse;
 use rustix::process::Signal;
 use serde_json::json;
+use test_support::broker::Broker;
+use test_support::call::call;
+use test_support::connection::{Connection, produce_request};
+use test_support::files::data_dir;
+use test_support::ports::free_address;
+use test_support::records::batch;
+use test_support::wait::eventually;
 
 use super::admin::{alter, describe};
+use super::metrics;
 use super::transactions::Producer;
-use super::{Broker, Connection, batch, data_dir, free_address, metrics, produce_request};
-use crate::registry::{Registry, eventually};
-use crate::tools::call;
+use crate::registry::Registry;
 
 const TOPIC: i8 = 2;
 const SET: i8 = 0;

@@ -1,5 +1,11 @@
 //! A setting is obeyed or refused by name.
 
+use std::path::Path;
+use std::process::Stdio;
+
+use test_support::broker::{Broker, command};
+use test_support::programs::program;
+
 use super::*;
 
 /// Runs a node with these properties in `dir` until it is ready or has ended. Returns whether it started, and its log.
@@ -64,9 +70,9 @@ async fn a_malformed_dynamic_limit_is_refused() {
     let broker = Broker::start();
     let line =
         format!("kafka-configs --bootstrap-server {} --alter --broker 1 --add-config max.connections.per.ip.overrides=", broker.address);
-    let refused = crate::tools::call(&format!("{line}127.0.0.2")).output().await;
+    let refused = test_support::call::call(&format!("{line}127.0.0.2")).output().await;
     assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("is not HOST:COUNT"), "{refused:?}");
-    assert!(crate::tools::call(&format!("{line}127.0.0.2:1")).output().await.status.success());
+    assert!(test_support::call::call(&format!("{line}127.0.0.2:1")).output().await.status.success());
 }
 
 #[test]
@@ -137,7 +143,7 @@ async fn a_reference_that_stays_is_refused() {
     std::fs::write(&client, format!("{PROVIDER}client.id=${{env:OTTLA_NOT_SET}}")).expect("written");
     let broker = Broker::start();
     let line = format!("kafka-topics --list --bootstrap-server {} --command-config {}", broker.address, client.display());
-    let output = crate::tools::call(&line).output().await;
+    let output = test_support::call::call(&line).output().await;
     assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("cannot be resolved"), "{output:?}");
 }
 
@@ -150,7 +156,7 @@ fn a_directory_that_was_written_for_a_shell_is_refused_unless_it_exists() {
         let dir = tempfile::tempdir().expect("a directory");
         let roles = "process.roles=broker\nnode.id=2\ncontroller.quorum.voters=1@127.0.0.1:9093\ncontroller.listener.names=C";
         std::fs::write(dir.path().join("broker.properties"), format!("{roles}\nlog.dirs={name}")).expect("written");
-        let mut format = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut format = program("ottla");
         format.args(["storage", "format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", "broker.properties"]).current_dir(&dir);
         let output = format.output().expect("runs");
         assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("log.dirs names"), "{output:?}");
@@ -167,8 +173,7 @@ fn a_misspelt_log_level_is_named_with_the_levels() {
     for filter in ["debgu", "info,ottla::broker=debgu"] {
         let (has_started, log) = run(dir.path(), "", filter);
         assert!(!has_started && log.contains("\"debgu\"") && log.contains("warn, info, debug"), "{log}");
-        let tool =
-            Command::new(env!("CARGO_BIN_EXE_ottla")).args(["storage", "random-uuid"]).env("KAFKA_LOG", filter).output().expect("runs");
+        let tool = program("ottla").args(["storage", "random-uuid"]).env("KAFKA_LOG", filter).output().expect("runs");
         assert!(tool.status.success() && String::from_utf8_lossy(&tool.stderr).contains("\"debgu\""), "{tool:?}");
     }
     for filter in ["WARNING", "fatal,ottla::broker", "off, ottla=WARN"] {

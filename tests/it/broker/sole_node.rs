@@ -5,6 +5,8 @@ use ottla::metadata::format::{Formatting, NewDirectory, bootstrap_records};
 use ottla::protocol::messages::{LeaderChangeMessage, RegisterBrokerRecord, leader_change_message};
 use ottla::raft::control::{RaftRecord, control_batch};
 use ottla::raft::voters::VoterSet;
+use test_support::broker::Broker;
+use test_support::ports::free_address;
 
 use super::refusals::{Node, voter};
 use super::*;

@@ -2,7 +2,10 @@
 
 use std::process::Output;
 
-use super::*;
+use test_support::broker::{Broker, command};
+use test_support::files::data_dir;
+use test_support::ports::free_address;
+use test_support::records::batch;
 
 /// Runs `ottla serve` where it must fail, and gives what it said.
 fn fails(options: &[&str]) -> String {

@@ -1,8 +1,12 @@
 //! `ottla check --config` says what a start would, and changes nothing. Each refusal in `refusals.rs` and `sole_node.rs` is held against
 //! it too.
 
+use std::path::Path;
+use std::process::Stdio;
+
 use ottla::protocol::messages::ConfigRecord;
 use serde_json::{Value, json};
+use test_support::broker::{Broker, command};
 
 use super::refusals::{Node, check, tree};
 use super::*;

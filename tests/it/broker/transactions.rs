@@ -9,6 +9,10 @@ use ottla::protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest, EndTxnResponse, InitProducerIdRequest,
     ListOffsetsRequest, ListTransactionsRequest, OffsetFetchRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
 };
+use test_support::broker::Broker;
+use test_support::connection::{Connection, fetch_request, only_partition, produce_request};
+use test_support::files::data_dir;
+use test_support::records::values;
 
 use super::*;
 

@@ -242,6 +242,6 @@ async fn a_name_without_an_address_is_tried_for_the_resolve_timeout() {
     let start = std::time::Instant::now();
     let error = Cluster::connect(&config("a..b:1".to_owned()), "test").await.map(drop).expect_err("no address");
     assert!(start.elapsed() >= Duration::from_millis(300) && error.to_string().contains("cannot be resolved"), "{error}");
-    let broker = crate::broker::Broker::start();
+    let broker = test_support::broker::Broker::start();
     Cluster::connect(&config(format!("a..b:1,{}", broker.address)), "test").await.expect("one address is enough");
 }

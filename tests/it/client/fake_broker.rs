@@ -89,7 +89,7 @@ impl Drop for FakeBroker {
 
 impl Bound {
     pub(crate) async fn new() -> Bound {
-        crate::watchdog::watch();
+        test_support::watchdog::watch();
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let state =
             State { scripts: BTreeMap::new(), versions: BTreeMap::new(), features: Vec::new(), api_versions_max: 4, seen: Vec::new() };
@@ -307,7 +307,7 @@ pub(crate) fn metadata_for(request: &MetadataRequest, mut all: MetadataResponse)
 
 /// Returns a port on which nobody listens, and which no other test gets meanwhile.
 pub(crate) async fn closed_port() -> i32 {
-    i32::from(crate::broker::free_address().port())
+    i32::from(test_support::ports::free_address().port())
 }
 
 /// A server that says these bytes to whoever speaks first, after a whole line if `after_a_line`, and closes.

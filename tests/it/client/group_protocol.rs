@@ -7,11 +7,11 @@ use ottla::client::config::{ClientConfig, ClientKind};
 use ottla::client::internal::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption};
 use ottla::client::{Admin, ClientError, Cluster};
 use ottla::protocol::messages::JoinGroupResponse;
+use test_support::broker::Broker;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::consumer::LONG;
-use crate::broker::Broker;
 
 const TASKS: [&str; 3] = ["t0", "t1", "t2"];
 

@@ -13,10 +13,10 @@ use ottla::protocol::messages::find_coordinator_response::Coordinator;
 use ottla::protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };
+use test_support::broker::Broker;
 
 use super::fake_broker::{Action, Bound, FakeBroker, closed_port, metadata};
 use super::proxy::{Mood, Proxy};
-use crate::broker::Broker;
 
 /// The Metadata response of fake brokers, which a test can change.
 #[derive(Clone)]

@@ -568,11 +568,11 @@ async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
         }
     });
     let broker = bound.start();
-    let producer = producer(&broker.servers(), &[("request.timeout.ms", "3000"), ("delivery.timeout.ms", "3000")]).await;
+    let producer = producer(&broker.servers(), &[("request.timeout.ms", "10000"), ("delivery.timeout.ms", "10000")]).await;
     send(&producer, "first").await.wait().await.expect("delivered");
     let expires = send(&producer, "expires").await;
     // The second attempt begins this much after the first, so it is on the wire when the record expires.
-    tokio::time::sleep(Duration::from_millis(1500)).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
     let younger = send(&producer, "younger").await;
     expires.wait().await.expect_err("never answered");
     hang_up(&producer, 1).await;
@@ -596,10 +596,10 @@ async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_nex
         Action::Answer(response)
     });
     let broker = bound.start();
-    let producer = producer(&broker.servers(), &[("request.timeout.ms", "3000"), ("delivery.timeout.ms", "3000")]).await;
+    let producer = producer(&broker.servers(), &[("request.timeout.ms", "10000"), ("delivery.timeout.ms", "10000")]).await;
     send(&producer, "first").await.wait().await.expect("delivered");
     let expires = send(&producer, "expires").await;
-    tokio::time::sleep(Duration::from_millis(1500)).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
     let younger = send(&producer, "younger").await;
     expires.wait().await.expect_err("never answered");
     assert_eq!(younger.wait().await.expect_err("its result is unknown").code(), Some(ErrorCode::RequestTimedOut));

@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use ottla::protocol::codec::Reader;
 use ottla::protocol::frame::decode_request_header;
+use test_support::broker::{Broker, command};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::fake_broker::closed_port;
-use crate::broker::{Broker, command};
 
 /// What the proxy does with connections, those that are open too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,11 +11,11 @@ use ottla::client::{Producer, ProducerRecord};
 use ottla::common::topic_partition::TopicPartition;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::{FetchRequest, HeartbeatRequest, JoinGroupRequest, OffsetFetchRequest};
+use test_support::broker::Broker;
 use tokio::time::timeout;
 
 use super::consumer::{LONG, consumer, coordinator, partition, rebalancing};
 use super::fake_broker::FakeBroker;
-use crate::broker::Broker;
 use crate::exactly_once::{committed, create_topics, write};
 
 const MOMENT: Duration = Duration::from_millis(5);

@@ -8,9 +8,10 @@ use ottla::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResour
 use ottla::client::config::{ClientConfig, ClientKind};
 use ottla::client::share_consumer::{AcknowledgeType, CLOSE_TIMEOUT, ShareConsumer, ShareConsumerError, ShareRecord};
 use ottla::common::topic_partition::TopicPartition;
+use test_support::broker::Broker;
+use test_support::records::batch;
 
 use super::consumer::LONG;
-use crate::broker::{Broker, batch};
 
 /// A broker that assigns the partitions of share groups at once.
 pub(crate) fn start() -> Broker {

@@ -7,11 +7,12 @@ use std::path::Path;
 use ottla::common::topic_partition::TopicPartition;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_support::cluster::Cluster;
+use test_support::wait::wait_until;
 
-use super::Cluster;
 use super::damage::overwrite;
 use super::moves::{done, fill, refused};
-use super::placement::{ask, create, eventually};
+use super::placement::{ask, await_output, create};
 use super::probes::with_metrics;
 use super::rebalance::throttles;
 use crate::broker::metrics::get;
@@ -22,7 +23,7 @@ const STATUS: &str = "ottla cluster balancer status --output json";
 /// Waits until the status says what `holds` waits for, and returns it.
 fn status(cluster: &Cluster, holds: impl Fn(&Value) -> bool) -> Value {
     let found = std::cell::RefCell::new(Value::Null);
-    eventually(cluster, STATUS, |said| {
+    await_output(cluster, STATUS, |said| {
         found.replace(serde_json::from_str(said).unwrap_or_default());
         holds(&found.borrow())
     });
@@ -33,13 +34,8 @@ fn set(cluster: &Cluster, configs: &str) {
     done(cluster, &format!("{SET} {configs}"));
 }
 
-fn add_property(cluster: &Cluster, id: usize, line: &str) {
-    let file = &cluster.nodes[id - 1].properties;
-    std::fs::write(file, format!("{}{line}\n", std::fs::read_to_string(file).expect("read"))).expect("written");
-}
-
 fn await_no_throttles(cluster: &Cluster, topic: &str) {
-    eventually(cluster, &format!("kafka-configs --describe --topic {topic}"), |said| !said.is_empty() && throttles(said).is_empty());
+    await_output(cluster, &format!("kafka-configs --describe --topic {topic}"), |said| !said.is_empty() && throttles(said).is_empty());
 }
 
 fn change_first_record(segment: &Path) {
@@ -69,12 +65,12 @@ fn it_only_advises_until_it_may_heal_and_a_pause_holds_it_back() {
 
     done(&cluster, "ottla cluster balancer resume");
     status(&cluster, |it| it["state"] == "blocked" && it["moving"] == json!([]));
-    eventually(&cluster, "kafka-topics --describe --topic two", |said| said.contains("Replicas: 2,1\t"));
+    await_output(&cluster, "kafka-topics --describe --topic two", |said| said.contains("Replicas: 2,1\t"));
     await_no_throttles(&cluster, "two");
-    eventually(&cluster, "ottla cluster balancer", |said| {
+    await_output(&cluster, "ottla cluster balancer", |said| {
         said.contains("because no other broker can take a replica (all-0); add a broker")
     });
-    eventually(&cluster, "ottla health --output json", |said| said.contains("balancerBlocked"));
+    await_output(&cluster, "ottla health --output json", |said| said.contains("balancerBlocked"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,7 +78,7 @@ async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttl
     let mut cluster = Cluster::planned();
     let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
     // A throttle lets one fetch pass every ten seconds, so with one batch in each the copies take minutes.
-    add_property(&cluster, 3, "replica.fetch.max.bytes=1024");
+    cluster.nodes[2].add_properties("replica.fetch.max.bytes=1024");
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
     create(&cluster, "large", "1:2,1:2,1:2");
@@ -97,8 +93,8 @@ async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttl
     let copies = |it: &Value| it["moving"].as_array().is_some_and(|moves| moves.iter().any(|it| it["bytes"] != 0));
     let moving = status(&cluster, |it| copies(it) && it["notes"] != json!([]));
     assert!(moving["notes"][0].as_str().is_some_and(|it| it.starts_with("broker 1 has its own leader.")), "{moving}");
-    eventually(&cluster, "kafka-configs --describe --broker 3", |said| said.contains("follower.replication.throttled.rate=0001024"));
-    crate::broker::hung_disks::wait_until("a controller has the move in its metrics", || {
+    await_output(&cluster, "kafka-configs --describe --broker 3", |said| said.contains("follower.replication.throttled.rate=0001024"));
+    wait_until("a controller has the move in its metrics", || {
         endpoints.iter().any(|it| get(it, "GET /metrics").1.contains("ottla_balancer_move_bytes{topic=\"large\""))
     });
 
@@ -106,23 +102,23 @@ async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttl
     cluster.take(id as i32).kill();
     cluster.start_nodes(&[id as u16]);
     set(&cluster, "balancer.throttle.bytes.per.second=1000000000");
-    eventually(&cluster, "ottla cluster rebalance --dry-run --output json", |said| {
+    await_output(&cluster, "ottla cluster rebalance --dry-run --output json", |said| {
         serde_json::from_str::<Value>(said).is_ok_and(|it| it["plan"]["brokers"][2]["before"]["bytes"].as_u64() > Some(20_000_000))
     });
-    eventually(&cluster, "kafka-configs --describe --topic large", |said| {
+    await_output(&cluster, "kafka-configs --describe --topic large", |said| {
         throttles(said) == ["follower.replication.throttled.replicas=0:9"]
     });
-    eventually(&cluster, "kafka-configs --describe --broker 1 --broker 2 --broker 3", |said| {
+    await_output(&cluster, "kafka-configs --describe --broker 1 --broker 2 --broker 3", |said| {
         throttles(said) == ["leader.replication.throttled.rate=1073741824"]
     });
-    eventually(&cluster, "kafka-topics --describe --topic pinned", |said| said.matches("Replicas: 1,2\t").count() == 3);
+    await_output(&cluster, "kafka-topics --describe --topic pinned", |said| said.matches("Replicas: 1,2\t").count() == 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_names_the_partitions_whose_replicas_it_replaces() {
     let mut cluster = Cluster::planned();
     // With one batch in each fetch, the throttle makes the copy take minutes.
-    add_property(&cluster, 2, "replica.fetch.max.bytes=1024");
+    cluster.nodes[1].add_properties("replica.fetch.max.bytes=1024");
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
     create(&cluster, "slow", "1:3");
@@ -131,7 +127,7 @@ async fn health_names_the_partitions_whose_replicas_it_replaces() {
     }
     set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000,balancer.throttle.bytes.per.second=1024");
     cluster.take(3).kill();
-    eventually(&cluster, "ottla health", |said| said.contains("1 partition being copied to replace lost replicas: slow-0"));
+    await_output(&cluster, "ottla health", |said| said.contains("1 partition being copied to replace lost replicas: slow-0"));
 }
 
 #[test]
@@ -151,10 +147,10 @@ fn a_setting_that_could_not_be_followed_is_refused() {
     refused(&cluster, "kafka-configs --alter --broker 1 --add-config balancer.mode=heal", "set it with --entity-default");
     refused(&cluster, "ottla cluster balancer stop", "balancer takes status, pause or resume");
     set(&cluster, "balancer.mode=off");
-    eventually(&cluster, "kafka-configs --describe --entity-type brokers --entity-default", |said| said.contains("balancer.mode=off"));
-    eventually(&cluster, "ottla cluster balancer", |said| said == "The balancer is off.\n");
+    await_output(&cluster, "kafka-configs --describe --entity-type brokers --entity-default", |said| said.contains("balancer.mode=off"));
+    await_output(&cluster, "ottla cluster balancer", |said| said == "The balancer is off.\n");
     set(&cluster, "balancer.exclude.topic=a");
-    eventually(&cluster, "ottla cluster balancer", |said| said.contains("is unknown, and probably means balancer.exclude.topics"));
+    await_output(&cluster, "ottla cluster balancer", |said| said.contains("is unknown, and probably means balancer.exclude.topics"));
     assert!(ask(&cluster, "ottla cluster --help").1.contains("\n  balancer status        Show what"));
 }
 
@@ -162,7 +158,7 @@ fn a_setting_that_could_not_be_followed_is_refused() {
 async fn a_broker_that_returns_deletes_what_was_replaced_only_if_told_and_not_the_last_copy_of_a_record() {
     let mut cluster = Cluster::planned();
     // After the crash its high watermarks say nothing.
-    add_property(&cluster, 3, "replica.high.watermark.checkpoint.interval.ms=3600000");
+    cluster.nodes[2].add_properties("replica.high.watermark.checkpoint.interval.ms=3600000");
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
     create(&cluster, "lost", "3:2");
@@ -179,7 +175,7 @@ async fn a_broker_that_returns_deletes_what_was_replaced_only_if_told_and_not_th
             &cluster,
             &format!("kafka-configs --alter --topic {topic} --add-config min.insync.replicas=1,unclean.leader.election.enable=true"),
         );
-        eventually(&cluster, &format!("kafka-topics --describe --topic {topic}"), |said| said.contains("Isr: 3\t"));
+        await_output(&cluster, &format!("kafka-topics --describe --topic {topic}"), |said| said.contains("Isr: 3\t"));
         fill(&cluster, topic, 1).await;
     }
     cluster.take(3).kill();
@@ -188,7 +184,7 @@ async fn a_broker_that_returns_deletes_what_was_replaced_only_if_told_and_not_th
     cluster.start_nodes(&[2]);
     set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
     for topic in ["beheaded", "differs", "healed", &long, "lost", "rotten", "trimmed"] {
-        eventually(&cluster, &format!("kafka-topics --describe --topic {topic}"), |said| {
+        await_output(&cluster, &format!("kafka-topics --describe --topic {topic}"), |said| {
             said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t")
         });
     }
@@ -216,7 +212,7 @@ async fn a_broker_that_returns_deletes_what_was_replaced_only_if_told_and_not_th
     assert_eq!(strays().len(), 7);
     set(&cluster, "balancer.delete.strays=true");
     status(&cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 14.")));
-    crate::broker::hung_disks::wait_until("only the last copies are left", || {
+    wait_until("only the last copies are left", || {
         strays() == ["beheaded", "differs", "lost", "rotten", "trimmed"].map(str::to_owned).into()
     });
 }
@@ -226,9 +222,9 @@ async fn begin_comparison(meanwhile: impl AsyncFnOnce(&Cluster)) -> Cluster {
     let mut cluster = Cluster::planned();
     let endpoints: Vec<String> = cluster.nodes.iter().map(with_metrics).collect();
     for id in 1..=3 {
-        add_property(&cluster, id, "balancer.mode=off");
+        cluster.nodes[id - 1].add_properties("balancer.mode=off");
         // Only the tests delete records.
-        add_property(&cluster, id, "log.initial.task.delay.ms=3600000\nlog.retention.check.interval.ms=3600000");
+        cluster.nodes[id - 1].add_properties("log.initial.task.delay.ms=3600000\nlog.retention.check.interval.ms=3600000");
     }
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
@@ -236,15 +232,13 @@ async fn begin_comparison(meanwhile: impl AsyncFnOnce(&Cluster)) -> Cluster {
     fill(&cluster, "slow", 1).await;
     cluster.take(3).kill();
     set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
-    eventually(&cluster, "kafka-topics --describe --topic slow", |said| said.contains("Replicas: 2,1\t"));
+    await_output(&cluster, "kafka-topics --describe --topic slow", |said| said.contains("Replicas: 2,1\t"));
     status(&cluster, |it| it["moving"] == json!([]));
     meanwhile(&cluster).await;
     set(&cluster, "balancer.delete.strays=true,balancer.throttle.bytes.per.second=1024");
     cluster.start_nodes(&[3]);
     let has_sent = |line: &str| line.contains("_bytesout_total{topic=\"slow\"}") && !line.contains("replication") && !line.ends_with(" 0");
-    crate::broker::hung_disks::wait_until("the leader has shown a piece", || {
-        endpoints[..2].iter().any(|it| get(it, "GET /metrics").1.lines().any(has_sent))
-    });
+    wait_until("the leader has shown a piece", || endpoints[..2].iter().any(|it| get(it, "GET /metrics").1.lines().any(has_sent)));
     cluster
 }
 
@@ -271,7 +265,7 @@ async fn a_stray_stays_if_a_retention_that_was_too_short_is_raised_during_the_co
     let retain = |cluster: &Cluster, ms: i64| {
         let config = format!("retention.ms={ms}");
         done(cluster, &format!("kafka-configs --alter --topic slow --add-config {config}"));
-        eventually(cluster, "kafka-configs --describe --topic slow", |said| said.contains(&config));
+        await_output(cluster, "kafka-configs --describe --topic slow", |said| said.contains(&config));
     };
     let cluster = begin_comparison(async |cluster| {
         delete_first_piece(cluster).await;
@@ -314,7 +308,7 @@ async fn a_frozen_broker_keeps_the_last_copy_of_what_was_replaced_after_an_uncle
     create(&cluster, "lost", "3:2");
     done(&cluster, "kafka-configs --alter --topic lost --add-config min.insync.replicas=1,unclean.leader.election.enable=true");
     cluster.take(2).kill();
-    eventually(&cluster, "kafka-topics --describe --topic lost", |said| said.contains("Isr: 3\t"));
+    await_output(&cluster, "kafka-topics --describe --topic lost", |said| said.contains("Isr: 3\t"));
     fill(&cluster, "lost", 1).await;
     set(&cluster, "balancer.mode=heal");
     let frozen = cluster.take(3);
@@ -322,9 +316,9 @@ async fn a_frozen_broker_keeps_the_last_copy_of_what_was_replaced_after_an_uncle
     // No tool is to ask it.
     cluster.nodes.pop();
     cluster.start_nodes(&[2]);
-    eventually(&cluster, "kafka-topics --describe --topic lost", |said| said.contains("Leader: 2\t"));
+    await_output(&cluster, "kafka-topics --describe --topic lost", |said| said.contains("Leader: 2\t"));
     set(&cluster, "balancer.broker.failure.ms=1000");
-    eventually(&cluster, "kafka-topics --describe --topic lost", |said| {
+    await_output(&cluster, "kafka-topics --describe --topic lost", |said| {
         said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t")
     });
     frozen.signal(Signal::CONT);

@@ -7,6 +7,8 @@ use ottla::client::share_consumer::{CLOSE_TIMEOUT, ShareConsumer};
 use ottla::coordinator::java_hash;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::{AddOffsetsToTxnRequest, EndTxnRequest};
+use test_support::cluster::Cluster;
+use test_support::wait::TIMEOUT;
 
 use super::*;
 use crate::broker::transactions;
@@ -75,7 +77,7 @@ async fn a_coordinator_that_cannot_write_does_not_end_a_producer_that_is_ahead_o
     altered[&topic].as_ref().expect("altered");
     cluster.spread_metadata();
     assert_eq!(errors(epoch - 2)[0], ErrorCode::ProducerFenced, "an old epoch needs no write");
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while errors(epoch) != [ErrorCode::CoordinatorNotAvailable; 2] {
         assert!(Instant::now() < end, "{:?}", errors(epoch));
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -103,7 +105,7 @@ async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
     let builder = ClientConfig::builder(ClientKind::Consumer).of_share_group().flag("bootstrap.servers", cluster.bootstrap());
     let consumer = ShareConsumer::new(&builder.property("group.id", "sharers").build().expect("valid")).await.expect("connects");
     consumer.subscribe(["shared"]);
-    let (mut seen, end) = (BTreeSet::new(), Instant::now() + PATIENCE);
+    let (mut seen, end) = (BTreeSet::new(), Instant::now() + TIMEOUT);
     for round in 0..2 {
         number(&cluster, "shared", PARTITIONS, 60 * round..60 * (round + 1)).await;
         while seen.len() < 60 * (round as usize + 1) {
@@ -115,7 +117,7 @@ async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
         }
         if round == 0 {
             // The states of the partitions lie on all brokers.
-            assert!(consumer.commit_sync(PATIENCE).await.values().all(Result::is_ok));
+            assert!(consumer.commit_sync(TIMEOUT).await.values().all(Result::is_ok));
             let leaders = cluster.whole("__share_group_state").await;
             cluster.take(leaders[&0]).kill();
         }

@@ -1,12 +1,12 @@
 //! `ottla copy` while a leader of both topics dies.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use ottla::common::clock::{Clock, SystemClock};
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
-
-use super::{Cluster, tool};
+use test_support::cluster::Cluster;
+use test_support::programs::{program, tool};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_outlives_a_leader() {
@@ -29,7 +29,7 @@ async fn a_copy_outlives_a_leader() {
     let bootstrap = cluster.bootstrap();
     // This keeps the copy from merging the batches, so that it is still busy when the leader dies.
     tool("kafka-configs", &["--bootstrap-server", &bootstrap, "--alter", "--topic", "target", "--add-config", "max.message.bytes=8000"]);
-    let mut copy = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut copy = program("ottla");
     copy.args(["copy", "source", "target", "--bootstrap-server", &bootstrap, "--journal-dir"]).arg(cluster.dir.path());
     let mut copy = copy.env_clear().stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut watched = connect(&cluster, leaders[1][&0]);

@@ -3,10 +3,14 @@
 use std::os::unix::fs::FileExt;
 
 use ottla::protocol::error_code::ErrorCode;
+use test_support::call::call;
+use test_support::cluster::Cluster;
+use test_support::files::data_dir;
+use test_support::programs::tool;
+use test_support::records::batch;
+use test_support::wait::wait_until_async;
 
 use super::*;
-use crate::broker::{batch, data_dir};
-use crate::tools::call;
 
 const RECORDS: usize = 3000;
 
@@ -32,14 +36,6 @@ async fn json(line: &str) -> (Option<i32>, Value) {
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}")))
 }
 
-async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !holds().await {
-        assert!(Instant::now() < end, "never: {what}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-}
-
 /// Returns a cluster with [`lines`] in `t-0`, which node 1 leads.
 async fn filled() -> Cluster {
     let cluster = Cluster::start();
@@ -49,7 +45,10 @@ async fn filled() -> Cluster {
     cluster.whole("t").await;
     let line = format!("kafka-console-producer --bootstrap-server {servers} --topic t --command-property acks=all");
     assert!(call(&line).input(lines().as_bytes()).output().await.status.success());
-    until("all have the segments", async || (1..=3).all(|id| segments(&cluster.dir.path().join(format!("data-{id}/t-0"))).len() > 2)).await;
+    wait_until_async("all have the segments", async || {
+        (1..=3).all(|id| segments(&cluster.dir.path().join(format!("data-{id}/t-0"))).len() > 2)
+    })
+    .await;
     cluster
 }
 
@@ -115,7 +114,7 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
             let content = std::fs::read(&path).expect("read");
             (0..).zip(content.windows(7)).filter(|(_, bytes)| *bytes == b"readers").map(|(position, _)| position).collect()
         };
-        until("both commits are copied", async || names().len() >= 2).await;
+        wait_until_async("both commits are copied", async || names().len() >= 2).await;
         overwrite(&path, if is_first { names()[0] } else { names().pop().expect("a name") }, b"l");
     }
     assert_eq!(cluster.take(leader).terminate(), Some(0));
@@ -141,7 +140,7 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
     assert_eq!((shared.status.code(), shared.stdout.len()), (Some(1), value.len() + 1), "{}", String::from_utf8_lossy(&shared.stderr));
     let health = format!("ottla health --bootstrap-server {}", broker.address);
     let advice = format!("ottla check --accept-loss t-0 {}", data.display());
-    until("health gives advice", async || json(&health).await.1.to_string().contains(&advice)).await;
+    wait_until_async("health gives advice", async || json(&health).await.1.to_string().contains(&advice)).await;
     let (code, report) = json(&health).await;
     assert!(code == Some(1) && report.to_string().contains("offsets 1 to 1 cannot be read"), "{report:#}");
     assert_eq!(broker.terminate(), Some(0));
@@ -155,18 +154,11 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
 
 #[tokio::test]
 async fn a_leader_whose_followers_refuse_an_uncommitted_batch_hands_the_partition_over() {
-    let mut cluster = Cluster::planned();
-    for (id, node) in (1..).zip(&cluster.nodes) {
-        let properties = std::fs::read_to_string(&node.properties).expect("read");
-        let patient = properties.replace("timeout.ms=3000", "timeout.ms=60000").replace("max.ms=3000", "max.ms=60000");
-        std::fs::write(&node.properties, patient).expect("written");
-        cluster.format(id);
-    }
-    cluster.start_nodes(&[1, 2, 3]);
+    let cluster = Cluster::start_with("broker.session.timeout.ms=60000\nreplica.lag.time.max.ms=60000");
     tool("kafka-topics", &["--bootstrap-server", &cluster.bootstrap(), "--create", "--topic", "t", "--replica-assignment", "1:2"]);
     let [leader, follower] = [0, 1].map(|n| cluster.nodes[n].process.as_ref().expect("it runs"));
     let mut connection = leader.connect();
-    until("node 1 leads", async || leader.connect().produce("t", 0, batch(&["committed"]), -1).error_code == 0).await;
+    wait_until_async("node 1 leads", async || leader.connect().produce("t", 0, batch(&["committed"]), -1).error_code == 0).await;
     follower.signal(rustix::process::Signal::STOP);
     // The fetch that waits at the leader takes the first batch, and with the second the follower has none under way.
     let path = segments(&cluster.dir.path().join("data-1/t-0")).swap_remove(0);

@@ -7,10 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use ottla::client::consumer::Consumer;
 use ottla::common::topic_partition::TopicPartition;
+use test_support::cluster::Cluster;
+use test_support::connection::fetch_request;
+use test_support::programs::run;
+use test_support::wait::{TIMEOUT, wait_until};
 
 use super::*;
-use crate::broker::fetch_request;
-use crate::broker::hung_disks::wait_until;
 
 const PARTITIONS: i32 = 3;
 
@@ -29,7 +31,7 @@ async fn write(cluster: &Cluster, topic: &str, written: &AtomicU32, is_over: &At
 }
 
 async fn until(written: &AtomicU32, rounds: u32) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let wanted = written.load(Ordering::SeqCst) + rounds;
     while written.load(Ordering::SeqCst) < wanted {
         assert!(Instant::now() < end, "the producer does not get on");
@@ -43,7 +45,7 @@ async fn values(cluster: &Cluster, topic: &str, partition: i32, count: u32) -> V
     let partition = TopicPartition::new(topic, partition);
     consumer.assign([partition.clone()]);
     consumer.seek_to_beginning(&[partition]).expect("assigned");
-    let (mut found, end) = (Vec::new(), Instant::now() + PATIENCE);
+    let (mut found, end) = (Vec::new(), Instant::now() + TIMEOUT);
     while found.len() < count as usize {
         assert!(Instant::now() < end, "{} of {count} records", found.len());
         for record in consumer.poll(Duration::from_millis(200)).await.expect("records") {
@@ -155,7 +157,7 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
     consumer.assign(partitions.clone());
     consumer.seek_to_beginning(&partitions).expect("assigned");
     let mut found: BTreeMap<i32, Vec<String>> = busy.iter().map(|&partition| (partition, Vec::new())).collect();
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while found.values().any(|texts| texts.len() < expected.len()) {
         assert!(Instant::now() < end, "not all have {} records: {found:?}", expected.len());
         for record in consumer.poll(Duration::from_millis(200)).await.expect("records") {
@@ -178,7 +180,7 @@ async fn a_node_that_lost_its_disk_can_lead_again() {
     std::fs::remove_dir_all(cluster.dir.path().join("data-1")).expect("removed");
     cluster.format(1);
     cluster.start_nodes(&[1]);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !cluster.whole("t").await.values().any(|&leader| leader == 1) {
         assert!(Instant::now() < end, "node 1 leads nothing");
         // Fails until the controller knows the new directory.

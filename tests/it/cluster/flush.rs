@@ -4,9 +4,13 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla::protocol::messages::{DescribeConfigsRequest, ProduceRequest};
 use rustix::process::Signal;
+use test_support::cluster::Cluster;
+use test_support::connection::{Connection, produce_request};
+use test_support::programs::tool;
+use test_support::records::batch;
+use test_support::wait::TIMEOUT;
 
 use super::*;
-use crate::broker::{Connection, batch, produce_request};
 
 fn syncs_every_record(connection: &mut Connection, topic: &str) -> bool {
     let configuration_keys = Some(vec!["flush.messages".to_owned()]);
@@ -17,14 +21,8 @@ fn syncs_every_record(connection: &mut Connection, topic: &str) -> bool {
 
 /// Returns a cluster with the topic `t`, and the leader of its one partition.
 async fn patient_cluster() -> (Cluster, i32) {
-    let mut cluster = Cluster::planned();
-    for node in &cluster.nodes {
-        // The follower must stay in the ISR, however slow the machine is.
-        let text = std::fs::read_to_string(&node.properties).expect("read");
-        std::fs::write(&node.properties, text + "replica.lag.time.max.ms=600000\nbroker.session.timeout.ms=60000\n").expect("written");
-        cluster.format(node.id.into());
-    }
-    cluster.start_nodes(&[1, 2, 3]);
+    // The follower must stay in the ISR, however slow the machine is.
+    let cluster = Cluster::start_with("replica.lag.time.max.ms=600000\nbroker.session.timeout.ms=60000");
     cluster.create("t", 1).await;
     let leader = cluster.whole("t").await[&0];
     (cluster, leader)
@@ -41,7 +39,7 @@ async fn the_next_request_is_appended_while_the_first_waits_for_a_follower() {
     for value in ["first", "second"] {
         connection.send(&ProduceRequest { timeout_ms: i32::MAX, ..produce_request("t", 0, batch(&[value]), -1) }, 9);
     }
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !String::from_utf8_lossy(&std::fs::read(&segment).expect("read")).contains("second") {
         assert!(Instant::now() < end, "the second request waits for the first");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -65,7 +63,7 @@ async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
     crate::broker::hung_disks::make_pipe(&pipe);
     tool("kafka-configs", &["--bootstrap-server", &cluster.bootstrap(), "--alter", "--topic", "t", "--add-config", "flush.messages=1"]);
     let (leader, follower) = (cluster.take(leader), cluster.take(follower));
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !syncs_every_record(&mut follower.connect(), "t") {
         assert!(Instant::now() < end, "the follower does not learn of the setting");
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,7 +1,11 @@
 //! `ottla health` while nodes die and come back.
 
+use test_support::call::call;
+use test_support::cluster::Cluster;
+use test_support::programs::tool;
+use test_support::wait::TIMEOUT;
+
 use super::*;
-use crate::tools::call;
 
 /// Returns the exit code, and the kinds of the problems.
 async fn health(cluster: &Cluster, options: &str) -> (Option<i32>, Vec<String>) {
@@ -18,7 +22,7 @@ async fn health_at(servers: &str, options: &str) -> (Option<i32>, Vec<String>) {
 
 /// Looks until exactly these problems are found. Every look on the way must find some.
 async fn comes_to(cluster: &Cluster, options: &str, expected: &[&str]) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let (code, kinds) = health(cluster, options).await;
         assert_eq!(code, Some(1), "{options}: {kinds:?}");
@@ -62,7 +66,7 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
     let partition = ottla::client::TopicPartition::new("t", 0);
     let targets = BTreeMap::from([(partition.clone(), Some(vec![1, 2, 3]))]);
     cluster.admin().await.alter_partition_reassignments(&targets).await.remove(&partition).expect("an outcome").expect("begun");
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let output = call(&format!("ottla health --bootstrap-server {servers}")).output().await;
         if String::from_utf8_lossy(&output.stdout).contains("ok       1 partition in sync, 1 being moved") {

@@ -1,21 +1,19 @@
 //! A node whose disk hangs, in a cluster; see `broker::hung_disks` for how it is made to.
 
 use ottla::protocol::messages::{MetadataRequest, ProduceRequest};
+use test_support::cluster::Cluster;
+use test_support::connection::produce_request;
+use test_support::records::batch;
+use test_support::wait::wait_until;
 
 use super::placement::create;
 use super::*;
-use crate::broker::hung_disks::{epoch_file, last_words, make_pipe, wait_until};
-use crate::broker::{batch, produce_request};
+use crate::broker::hung_disks::{epoch_file, last_words, make_pipe};
 
 fn started_with(settings: impl Fn(&Path, u16) -> String) -> Cluster {
-    let mut cluster = Cluster::planned();
-    for node in &cluster.nodes {
-        let text = std::fs::read_to_string(&node.properties).expect("read");
-        std::fs::write(&node.properties, text + &settings(cluster.dir.path(), node.id)).expect("written");
-        cluster.format(node.id.into());
-    }
-    cluster.start_nodes(&[1, 2, 3]);
-    cluster
+    let cluster = Cluster::planned();
+    cluster.nodes.iter().for_each(|node| node.add_properties(&settings(cluster.dir.path(), node.id)));
+    cluster.started()
 }
 
 /// Returns the leader and the sorted ISR of each partition of `t`.

@@ -1,16 +1,21 @@
 //! Adding, draining and decommissioning a broker, and writes during a throttled move.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use ottla::client::config::ClientKind;
 use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
+use test_support::call::call;
+use test_support::cluster::Cluster;
+use test_support::ports::free_address;
+use test_support::process::Process;
+use test_support::programs::{program, tool};
+use test_support::wait::TIMEOUT;
 
-use super::placement::{ask, create, eventually};
-use super::{Cluster, PATIENCE, free_address, send, tool};
-use crate::tools::call;
+use super::placement::{ask, await_output, create};
+use super::send;
 
 /// Writes 3 MB to each partition. A throttle of 1 KiB a second lets about a third of it pass at
 /// once.
@@ -35,13 +40,13 @@ pub(super) fn refused(cluster: &Cluster, line: &str, words: &str) {
 }
 
 /// A call of `ottla cluster` that runs beside the test, and ends with it.
-pub(super) struct Running(Child);
+pub(super) struct Running(Process);
 
 impl Running {
     pub(super) fn start(cluster: &Cluster, line: &str) -> Running {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = program("ottla");
         command.arg("cluster").args(line.split(' ')).args(["--bootstrap-server", &cluster.bootstrap()]);
-        Running(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("starts"))
+        Running(Process::spawn(command.stdout(Stdio::null()).stderr(Stdio::piped())))
     }
 
     pub(super) fn says(&mut self, words: &str) {
@@ -56,13 +61,6 @@ impl Running {
     }
 }
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_is_added_drained_and_decommissioned() {
     let mut cluster = Cluster::start();
@@ -71,7 +69,7 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     // These throttles are the operator's.
     done(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
     done(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
-    eventually(&cluster, "kafka-configs --describe --broker 1", |said| said.contains("throttled.rate"));
+    await_output(&cluster, "kafka-configs --describe --broker 1", |said| said.contains("throttled.rate"));
 
     let shown = done(&cluster, "kafka-cluster add-broker --id 3 --throttle 1m --dry-run --output json");
     let plan = &serde_json::from_str::<Value>(&shown).expect("JSON")["plan"];
@@ -95,25 +93,25 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     first.says(": 0 of ");
     drop(first);
     assert!(done(&cluster, "kafka-reassign-partitions --list").contains("adding: 3"));
-    eventually(&cluster, "kafka-configs --describe --broker 3", |said| said.contains("follower.replication.throttled.rate=1024 "));
+    await_output(&cluster, "kafka-configs --describe --broker 3", |said| said.contains("follower.replication.throttled.rate=1024 "));
     assert_eq!(done(&cluster, "kafka-cluster add-broker --id 3 --throttle 1g --yes"), "Broker 3 has its share of the replicas.\n");
     let throttles = |said: &str| -> Vec<String> {
         said.split_whitespace().filter(|word| word.contains("throttled") && !word.contains("CONFIG:")).map(str::to_owned).collect()
     };
-    eventually(&cluster, "kafka-configs --describe --topic large", |said| {
+    await_output(&cluster, "kafka-configs --describe --topic large", |said| {
         throttles(said) == ["follower.replication.throttled.replicas=0:9"]
     });
-    eventually(&cluster, "kafka-configs --describe --broker 1 --broker 2 --broker 3", |said| {
+    await_output(&cluster, "kafka-configs --describe --broker 1 --broker 2 --broker 3", |said| {
         throttles(said) == ["leader.replication.throttled.rate=1073741824"]
     });
-    eventually(&cluster, "kafka-topics --describe --topic large", |said| (1..=3).all(|id| said.contains(&format!("Leader: {id}"))));
+    await_output(&cluster, "kafka-topics --describe --topic large", |said| (1..=3).all(|id| said.contains(&format!("Leader: {id}"))));
     assert_eq!(done(&cluster, "kafka-cluster add-broker --id 3 --dry-run"), "Nothing would change.\n");
 
     let said = ask(&cluster, "kafka-cluster unregister --id 3 --dry-run");
     assert!(said.0 && said.2.contains("broker 3 still holds 2 replicas"), "{said:?}");
     refused(&cluster, "kafka-cluster drain --id 2,3 --yes", "cannot have 2 replicas: there are 1 brokers for it");
     assert_eq!(done(&cluster, "kafka-cluster drain --id 3 --yes"), "Broker 3 holds no replicas.\n");
-    eventually(&cluster, "kafka-cluster add-broker --id 3 --dry-run", |said| said.contains("Would uncordon broker 3."));
+    await_output(&cluster, "kafka-cluster add-broker --id 3 --dry-run", |said| said.contains("Would uncordon broker 3."));
     refused(&cluster, "kafka-cluster drain --id 2 --yes", "broker 3 is cordoned");
 
     let mut last = Running::start(&cluster, "decommission --id 3 --yes");
@@ -121,7 +119,7 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     assert_eq!(cluster.take(3).terminate(), Some(0));
     let said = std::io::read_to_string(last.0.stderr.take().expect("a pipe")).expect("text");
     assert!(last.0.wait().expect("ends").success(), "{said}");
-    eventually(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
+    await_output(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,13 +128,13 @@ async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
     create(&cluster, "kept", "3:1");
     create(&cluster, "lost", "3");
     cluster.take(3).kill();
-    eventually(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
+    await_output(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
     refused(&cluster, "kafka-cluster unregister --id 3", "no other broker is in sync for lost-0");
     refused(&cluster, "kafka-cluster decommission --id 3 --yes", "lost-0 has no leader");
     done(&cluster, "kafka-topics --delete --topic lost");
-    eventually(&cluster, "kafka-topics --list", |said| said == "kept\n");
+    await_output(&cluster, "kafka-topics --list", |said| said == "kept\n");
     assert_eq!(done(&cluster, "kafka-cluster decommission --id 3 --throttle 10m --yes"), "Broker 3 is no longer registered.\n");
-    eventually(&cluster, "kafka-topics --describe --topic kept", |said| !said.is_empty() && !said.contains("throttled"));
+    await_output(&cluster, "kafka-topics --describe --topic kept", |said| !said.is_empty() && !said.contains("throttled"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,28 +145,28 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
     let mut first = Running::start(&cluster, "decommission --id 3 --throttle 1k --yes");
     first.says(": 0 of ");
     drop(first);
-    eventually(&cluster, "kafka-configs --describe --topic large", |said| said.contains("00:03"));
+    await_output(&cluster, "kafka-configs --describe --topic large", |said| said.contains("00:03"));
     cluster.take(3).kill();
-    eventually(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
+    await_output(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
     let said = ask(&cluster, "kafka-cluster decommission --id 3 --throttle 1g --yes");
     assert!(said.0 && said.2.contains("its throttled rate stays and limits nothing") && !said.2.contains("again when"), "{said:?}");
     let has_no_throttle = |said: &str| !said.is_empty() && !said.contains("throttled");
-    eventually(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
-    eventually(&cluster, "kafka-configs --describe --broker 1 --broker 2", has_no_throttle);
+    await_output(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
+    await_output(&cluster, "kafka-configs --describe --broker 1 --broker 2", has_no_throttle);
 
     // This is what a run leaves for another broker that is down. The next run removes it.
-    eventually(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
+    await_output(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
     refused(&cluster, "kafka-cluster decommission --id 3 --yes", "the cluster has no broker 3");
     done(&cluster, "kafka-configs --alter --topic large --add-config leader.replication.throttled.replicas=00:01");
     for id in [1, 2] {
         let describe = ["--describe", "--topic", "large", "--bootstrap-server", &format!("127.0.0.1:{}", cluster.nodes[id - 1].port)];
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while !tool("kafka-configs", &describe).contains("00:01") {
             assert!(Instant::now() < end, "broker {id} does not learn of the throttle");
         }
     }
     done(&cluster, "kafka-cluster decommission --id 3 --yes");
-    eventually(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
+    await_output(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
 }
 
 /// Starts a cluster whose nodes with these ids have more properties.
@@ -194,17 +192,17 @@ fn a_broker_without_the_listener_is_not_taken_for_gone() {
         format!("{text}listener.security.protocol.map=OUTSIDE:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n")
     });
     create(&cluster, "t", "1:2");
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while tool("kafka-topics", &["--list", "--bootstrap-server", &outside]) != "t\n" {
         assert!(Instant::now() < end, "broker 1 does not learn of the topic");
     }
     for (command, id) in [("add-broker", "1"), ("decommission", "2")] {
-        let said = super::run("kafka-cluster", &[command, "--id", id, "--dry-run", "--bootstrap-server", &outside]);
+        let said = test_support::programs::run("kafka-cluster", &[command, "--id", id, "--dry-run", "--bootstrap-server", &outside]);
         let words = "broker 2 is in sync for t-0, but has no address on this listener";
         assert!(!said.status.success() && String::from_utf8_lossy(&said.stderr).contains(words), "{command}: {said:?}");
     }
     let words = ["--execute", "--topic", "t", "--replication-factor", "1", "--dry-run", "--bootstrap-server", &outside];
-    let said = super::run("kafka-reassign-partitions", &words);
+    let said = test_support::programs::run("kafka-reassign-partitions", &words);
     assert!(String::from_utf8_lossy(&said.stderr).contains("has no address on this listener"), "{said:?}");
 }
 
@@ -223,7 +221,7 @@ fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
     cluster.take(3).kill();
     // A broker that knows of the fencing knows the ACL too.
     for node in &cluster.nodes[..2] {
-        let (server, end) = (format!("127.0.0.1:{}", node.port), Instant::now() + PATIENCE);
+        let (server, end) = (format!("127.0.0.1:{}", node.port), Instant::now() + TIMEOUT);
         while tool("kafka-cluster", &["list-endpoints", "--bootstrap-server", &server]).lines().count() != 3 {
             assert!(Instant::now() < end, "broker 3 is not fenced");
         }
@@ -248,7 +246,7 @@ fn the_active_controller_unregisters_the_broker_that_its_node_was() {
 
     let combined = combined.replace("inter.broker.listener.name=PLAINTEXT\n", "");
     std::fs::write(&file, format!("{combined}process.roles=controller\nlisteners=CONTROLLER://{voter}\n")).expect("written");
-    let checked = super::run("ottla", &["check", "--config", &file]);
+    let checked = test_support::programs::run("ottla", &["check", "--config", &file]);
     assert!(String::from_utf8_lossy(&checked.stdout).contains("problem: settings: process.roles lacks broker"), "{checked:?}");
     cluster.start_nodes(&[1]);
     let said = tool("kafka-cluster", &["unregister", "--id", "1", "--yes", "--bootstrap-controller", voter]);
@@ -266,7 +264,7 @@ async fn a_throttle_holds_up_no_member_of_the_isr() {
     assert!(said.0 && said.2.contains("large-0 will refuse acks=all"), "{said:?}");
     done(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --throttle 1k --yes");
     // With its first fetch, broker 2 uses up its limit for longer than replica.lag.time.max.ms.
-    let (admin, end) = (cluster.admin().await, Instant::now() + PATIENCE);
+    let (admin, end) = (cluster.admin().await, Instant::now() + TIMEOUT);
     loop {
         let directories = admin.describe_log_dirs(&[2], None).await.remove(&2).expect("an outcome").expect("described");
         if directories.values().flat_map(|it| it.replicas.values()).any(|replica| replica.size > 0) {
@@ -277,7 +275,7 @@ async fn a_throttle_holds_up_no_member_of_the_isr() {
     }
     // This begins a leader epoch. If broker 2 were throttled now, it would drop out of the ISR.
     done(&cluster, "kafka-reassign-partitions --execute --topic busy --remove-broker 3 --replication-factor 2 --additional --yes");
-    eventually(&cluster, "kafka-topics --describe --topic busy", |said| said.contains("Replicas: 1,2\t"));
+    await_output(&cluster, "kafka-topics --describe --topic busy", |said| said.contains("Replicas: 1,2\t"));
     let once = [("acks", "all"), ("retries", "0"), ("enable.idempotence", "false")];
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &once)).await.expect("connects");
     for _ in 0..10 {

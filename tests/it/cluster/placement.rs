@@ -1,21 +1,17 @@
 //! What the tools know of racks, and of a broker that is registered but down.
 
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
-
-use super::{Cluster, PATIENCE, run};
+use test_support::cluster::Cluster;
+use test_support::programs::run;
+use test_support::wait::wait_until;
 
 /// Starts nodes 1 and 2 in one rack and node 3 in another.
 fn in_two_racks() -> Cluster {
-    let mut cluster = Cluster::planned();
+    let cluster = Cluster::planned();
     for (node, rack) in cluster.nodes.iter().zip(["a", "a", "b"]) {
-        let text = std::fs::read_to_string(&node.properties).expect("readable");
-        std::fs::write(&node.properties, format!("{text}broker.rack={rack}\n")).expect("written");
+        node.add_properties(&format!("broker.rack={rack}"));
     }
-    (1..=3).for_each(|id| cluster.format(id));
-    cluster.start_nodes(&[1, 2, 3]);
-    cluster
+    cluster.started()
 }
 
 /// Runs a tool against node 1. Returns whether it has succeeded, its output and its errors.
@@ -28,20 +24,19 @@ pub(super) fn ask(cluster: &Cluster, line: &str) -> (bool, String, String) {
     (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-/// Waits until every broker that runs gives the same, expected answer.
-pub(super) fn eventually(cluster: &Cluster, line: &str, is_expected: impl Fn(&str) -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !(0..5).all(|_| is_expected(&ask(cluster, line).1)) {
-        assert!(Instant::now() < end, "{:?}", ask(cluster, line));
-        std::thread::sleep(Duration::from_millis(50));
-    }
+/// Waits until a tool prints the expected answer, and every running broker has the metadata behind it.
+#[track_caller]
+pub(super) fn await_output(cluster: &Cluster, line: &str, is_expected: impl Fn(&str) -> bool) {
+    wait_until(std::fmt::from_fn(|f| write!(f, "another answer to {line} than {:?}", ask(cluster, line))), || {
+        is_expected(&ask(cluster, line).1)
+    });
+    cluster.spread_metadata();
 }
 
 pub(super) fn create(cluster: &Cluster, topic: &str, assignment: &str) {
-    eventually(cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 4);
     let created = ask(cluster, &format!("kafka-topics --create --topic {topic} --replica-assignment {assignment}"));
     assert!(created.0, "{created:?}");
-    eventually(cluster, "kafka-topics --list", |said| said.contains(topic));
+    await_output(cluster, "kafka-topics --list", |said| said.contains(topic));
 }
 
 /// Returns the proposed replicas of each partition.
@@ -70,7 +65,7 @@ fn a_broker_that_is_down_is_called_so_and_stops_only_what_needs_it() {
     create(&cluster, "kept", "3:1");
     create(&cluster, "other", "1");
     cluster.take(3).kill();
-    eventually(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
+    await_output(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
     for (line, succeeds, printed) in [
         ("kafka-configs --describe --broker 3", false, ""),
         ("kafka-configs --describe --broker 3 --broker 1", false, "broker 1"),

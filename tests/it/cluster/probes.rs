@@ -2,7 +2,12 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
+
+use test_support::cluster::{Cluster, Node};
+use test_support::process::Process;
+use test_support::programs::{run, tool};
+use test_support::wait::TIMEOUT;
 
 use super::*;
 use crate::broker::metrics::{get, page_with_quorum};
@@ -10,18 +15,8 @@ use crate::broker::metrics::{get, page_with_quorum};
 /// Gives a node an endpoint for metrics, and returns its address.
 pub(super) fn with_metrics(node: &Node) -> String {
     let address = free_address().to_string();
-    let text = std::fs::read_to_string(&node.properties).expect("read");
-    std::fs::write(&node.properties, format!("{text}metrics.listener={address}\n")).expect("written");
+    node.add_properties(&format!("metrics.listener={address}"));
     address
-}
-
-pub(super) struct Waiting(pub(super) Child);
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 #[test]
@@ -31,12 +26,12 @@ fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
     let (metrics, clients) = (with_metrics(&cluster.nodes[0]), format!("127.0.0.1:{}", cluster.nodes[0].port));
     let file = cluster.nodes[0].properties.display().to_string();
     let mut first = command(&["--config", &file]);
-    let mut first = Waiting(first.env("KAFKA_LOG", "warn").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("started"));
+    let mut first = Process::spawn(first.env("KAFKA_LOG", "warn").stdout(Stdio::piped()).stderr(Stdio::piped()));
 
     // Without the others the node ends after a minute, and so does its log.
     let properties = ottla::common::properties::parse(&std::fs::read_to_string(&file).expect("read")).expect("properties");
     let mut unnamed: Vec<&str> = properties["controller.quorum.voters"].split(',').skip(1).map(|voter| &voter[2..]).collect();
-    let mut log = BufReader::new(first.0.stderr.take().expect("piped")).lines();
+    let mut log = BufReader::new(first.stderr.take().expect("piped")).lines();
     while !unnamed.is_empty() {
         let line = log.next().expect("a warning for each voter").expect("text");
         unnamed.retain(|voter| !(line.contains(&format!("could not connect to {voter}")) && line.contains("refused")));
@@ -49,9 +44,9 @@ fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
     assert!(String::from_utf8_lossy(&second.stderr).contains("is in use"), "the port is taken all the same: {second:?}");
 
     cluster.start_nodes(&[2, 3]);
-    let ready = BufReader::new(first.0.stdout.take().expect("piped")).lines().next();
+    let ready = BufReader::new(first.stdout.take().expect("piped")).lines().next();
     assert!(ready.is_some() && TcpStream::connect(&clients).is_ok());
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !get(&metrics, "GET /ready").0.contains("200") {
         assert!(Instant::now() < end, "{:?}", get(&metrics, "GET /ready"));
         std::thread::sleep(Duration::from_millis(20));
@@ -78,7 +73,7 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
         let series = pages.iter().flat_map(|page| page.lines()).filter(|line| line.starts_with(&format!("{name}{{")));
         series.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
     };
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !run("kafka-consumer-groups", &reset).status.success()
         || [sum("kafka_consumergroup_lag"), sum("kafka_consumergroup_lag_sum")] != [7.0; 2]
     {

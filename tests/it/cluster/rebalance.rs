@@ -2,10 +2,10 @@
 //! plans and the guards against a model.
 
 use serde_json::{Value, json};
+use test_support::cluster::Cluster;
 
-use super::Cluster;
 use super::moves::{Running, done, fill, refused};
-use super::placement::{ask, create, eventually};
+use super::placement::{ask, await_output, create};
 
 /// Returns the kinds of the findings of `balance` in a report of `ottla health`.
 fn skews(report: &str) -> Vec<String> {
@@ -25,7 +25,7 @@ async fn a_skew_is_seen_and_evened_out_across_an_interruption() {
     let cluster = Cluster::start();
     create(&cluster, "large", "1:2,1:2,1:2");
     fill(&cluster, "large", 3).await;
-    eventually(&cluster, "ottla health --output json", |said| skews(said) == ["leaderSkew", "byteSkew"]);
+    await_output(&cluster, "ottla health --output json", |said| skews(said) == ["leaderSkew", "byteSkew"]);
     // These throttles are the operator's.
     done(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
     done(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
@@ -44,14 +44,14 @@ async fn a_skew_is_seen_and_evened_out_across_an_interruption() {
     first.says(": 0 of ");
     drop(first);
     assert!(done(&cluster, "kafka-reassign-partitions --list").contains("adding: 3"));
-    eventually(&cluster, "kafka-configs --describe --broker 3", |said| throttles(said) == ["follower.replication.throttled.rate=1024"]);
+    await_output(&cluster, "kafka-configs --describe --broker 3", |said| throttles(said) == ["follower.replication.throttled.rate=1024"]);
     let result: Value = serde_json::from_str(&done(&cluster, "ottla cluster rebalance --throttle 1g --yes --output json")).expect("JSON");
     assert_eq!((&result["plan"]["moves"][0]["reason"], &result["givenUp"]), (&json!("resumed"), &json!([])), "{result}");
 
-    eventually(&cluster, "kafka-configs --describe --topic large", |said| {
+    await_output(&cluster, "kafka-configs --describe --topic large", |said| {
         throttles(said) == ["follower.replication.throttled.replicas=0:9"]
     });
-    eventually(&cluster, "kafka-configs --describe --broker 1 --broker 2 --broker 3", |said| {
+    await_output(&cluster, "kafka-configs --describe --broker 1 --broker 2 --broker 3", |said| {
         throttles(said) == ["leader.replication.throttled.rate=1073741824"]
     });
     assert_eq!(done(&cluster, "ottla cluster rebalance"), "The cluster is balanced.\n");
@@ -66,7 +66,7 @@ async fn a_dead_broker_is_healed_unasked_and_the_rest_is_named() {
     let mut running = Running::start(&cluster, "rebalance --continuous --heal-after 1s --yes");
     running.says("watching the cluster");
     cluster.take(3).kill();
-    eventually(&cluster, "kafka-topics --describe --topic two", |said| {
+    await_output(&cluster, "kafka-topics --describe --topic two", |said| {
         (said.contains("Replicas: 2,1\t") || said.contains("Replicas: 1,2\t")) && !said.contains("throttled")
     });
     let said = ask(&cluster, "ottla cluster rebalance --dry-run");

@@ -1,6 +1,8 @@
 //! Nodes that want TLS and a login from each other.
 
 use ottla::security::certificates::{Authority, Validity};
+use test_support::cluster::Cluster;
+use test_support::programs::tool;
 
 use super::*;
 

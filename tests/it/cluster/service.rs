@@ -9,30 +9,17 @@ use ottla::protocol::messages::offset_commit_request::{OffsetCommitRequestPartit
 use ottla::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla::protocol::messages::*;
 use rustix::process::Signal;
-
-use super::*;
-use crate::broker::{Connection, batch, produce_request};
+use test_support::cluster::Cluster;
+use test_support::connection::{Connection, produce_request};
+use test_support::programs::tool;
+use test_support::records::batch;
+use test_support::wait::wait_until;
 
 /// Returns three nodes that take no replica out of an ISR, and a connection to the first.
 fn start(properties: &str) -> (Cluster, Connection) {
-    let mut cluster = Cluster::planned();
-    for node in &cluster.nodes {
-        let planned = std::fs::read_to_string(&node.properties).expect("written");
-        let patient = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000";
-        std::fs::write(&node.properties, format!("{planned}{patient}\n{properties}\n")).expect("written");
-        cluster.format(node.id.into());
-    }
-    cluster.start_nodes(&[1, 2, 3]);
+    let cluster = Cluster::start_with(&format!("broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n{properties}"));
     let connection = cluster.nodes[0].process.as_ref().expect("it runs").connect();
     (cluster, connection)
-}
-
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < end, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 fn metadata(topic: &str, allow_auto_topic_creation: bool) -> MetadataRequest {
@@ -45,7 +32,7 @@ fn create(cluster: &Cluster, connection: &mut Connection, topic: &str, replicas:
     let servers = cluster.bootstrap();
     let words = ["--bootstrap-server", &servers, "--create", "--topic", topic, "--replica-assignment", replicas];
     tool("kafka-topics", &words);
-    until("the topic appears", || connection.call(&metadata(topic, false), 12).topics[0].error_code == 0);
+    wait_until("the topic appears", || connection.call(&metadata(topic, false), 12).topics[0].error_code == 0);
     connection.call(&metadata(topic, false), 12).topics[0].topic_id
 }
 
@@ -70,12 +57,12 @@ fn no_request_of_a_producer_or_consumer_waits_for_an_absent_controller() {
     let (mut cluster, mut connection) = start("request.timeout.ms=600000");
     create(&cluster, &mut connection, "t", "1");
     create(&cluster, &mut connection, "__transaction_state", "1");
-    until("a producer id is given", || init_producer_id(&mut connection, Some("known")) == ErrorCode::None);
+    wait_until("a producer id is given", || init_producer_id(&mut connection, Some("known")) == ErrorCode::None);
     // The broker has no block of producer ids after a restart.
     assert_eq!(cluster.take(1).terminate(), Some(0));
     cluster.start_nodes(&[1]);
     let mut connection = cluster.nodes[0].process.as_ref().expect("it runs").connect();
-    until("the broker leads", || {
+    wait_until("the broker leads", || {
         let describe = DescribeTransactionsRequest { transactional_ids: vec!["known".to_owned()], ..Default::default() };
         connection.call(&describe, 0).transaction_states[0].error_code == 0 && connection.produce("t", 0, batch(&["a"]), -1).error_code == 0
     });
@@ -93,8 +80,8 @@ fn no_request_of_a_producer_or_consumer_waits_for_an_absent_controller() {
     assert_eq!(connection.produce("t", 0, batch(&["b"]), -1).error_code, 0);
 
     others.iter().for_each(|node| node.signal(Signal::CONT));
-    until("the topic is created in the background", || connection.call(&metadata("absent", false), 12).topics[0].error_code == 0);
-    until("producer ids arrive", || init_producer_id(&mut connection, None) == ErrorCode::None);
+    wait_until("the topic is created in the background", || connection.call(&metadata("absent", false), 12).topics[0].error_code == 0);
+    wait_until("producer ids arrive", || init_producer_id(&mut connection, None) == ErrorCode::None);
 }
 
 /// Writes to each coordinator: an offset, a member of two kinds of groups, a producer's epoch and the
@@ -174,7 +161,7 @@ fn coordinators_answer_from_what_is_committed_while_a_replica_stands_still() {
     for topic in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
         create(&cluster, &mut connection, topic, "1:2");
     }
-    until("all coordinators write", || write_everywhere(&mut connection, topic_id, 1) == [0; 5]);
+    wait_until("all coordinators write", || write_everywhere(&mut connection, topic_id, 1) == [0; 5]);
     let committed = read_everything(&mut connection, topic_id);
     let follower = cluster.take(2);
     follower.signal(Signal::STOP);
@@ -193,7 +180,7 @@ fn coordinators_answer_from_what_is_committed_while_a_replica_stands_still() {
     assert!(initialized.results[0].partitions.iter().all(|it| it.error_code == unavailable));
 
     follower.signal(Signal::CONT);
-    until("the later offset is committed", || {
+    wait_until("the later offset is committed", || {
         let fetched = connection.call(&stable, 8).groups.remove(0);
         fetched.topics.first().is_some_and(|topic| topic.partitions[0].committed_offset == 2)
     });

@@ -1,5 +1,9 @@
 //! How the nodes of a cluster come up, and what keeps them from founding a second one.
 
+use test_support::cluster::{Cluster, replicas_are_equal};
+use test_support::programs::{run, tool};
+use test_support::wait::TIMEOUT;
+
 use super::*;
 
 #[test]
@@ -20,7 +24,7 @@ async fn the_last_node_describes_topics_without_a_controller() {
     cluster.whole("t").await;
     let servers = format!("127.0.0.1:{}", cluster.nodes[0].port);
     let describe = || run("kafka-topics", &["--bootstrap-server", &servers, "--describe", "--topic", "t"]);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !describe().status.success() {
         assert!(Instant::now() < end, "node 1 does not learn of the topic");
     }
@@ -44,7 +48,7 @@ fn a_node_that_waits_for_the_others_can_be_stopped() {
     std::fs::write(&clean_stop, r#"{"version":0,"brokerEpoch":7}"#).expect("written");
     let file = cluster.nodes[0].properties.display().to_string();
     let mut waiting = command(&["--config", &file]).spawn().expect("started");
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !cluster.dir.path().join("data-1/.lock").exists() {
         assert!(Instant::now() < end, "the node does not begin to start");
         std::thread::sleep(Duration::from_millis(10));
@@ -84,6 +88,6 @@ fn nodes_under_nohup_outlive_their_terminal() {
 async fn nodes_stop_when_standard_input_ends_if_they_are_asked_to() {
     let serve = command(&["--nodes", "2", "--ephemeral", "--listen", "127.0.0.1:0", "--until-stdin-ends"]);
     let mut serve = tokio::process::Command::from(serve);
-    let output = tokio::time::timeout(PATIENCE, serve.kill_on_drop(true).output()).await.expect("it ends").expect("it runs");
+    let output = tokio::time::timeout(TIMEOUT, serve.kill_on_drop(true).output()).await.expect("it ends").expect("it runs");
     assert!(output.status.success(), "{output:?}");
 }

@@ -1,12 +1,9 @@
 //! Delegation tokens in a cluster, whose brokers forward the requests to the active controller.
 
-use std::io::Write;
-
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::*;
-
-use super::Cluster;
-use crate::broker::Connection;
+use test_support::cluster::Cluster;
+use test_support::connection::Connection;
 
 /// The brokers' listener wants a login. That of the controllers does not.
 const LOGINS: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\ndelegation.token.secret.key=key\n\
@@ -23,15 +20,10 @@ fn log_in(port: u16, user: &str) -> Connection {
 #[test]
 fn every_broker_manages_tokens_for_its_client_at_every_version() {
     let mut cluster = Cluster::planned();
-    for node in &cluster.nodes {
-        std::fs::File::options()
-            .append(true)
-            .open(&node.properties)
-            .and_then(|mut file| file.write_all(LOGINS.as_bytes()))
-            .expect("written");
-        cluster.format(node.id.into());
-    }
-    cluster.start_nodes(&[1, 2, 3]);
+    cluster.nodes.iter().for_each(|node| node.add_properties(LOGINS));
+    let client = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=node\nsasl.password=p";
+    cluster.credentials = ottla::common::properties::parse(client).expect("properties");
+    let cluster = cluster.started();
     for (port, version) in cluster.nodes.iter().flat_map(|node| (1..=3).map(|version| (node.port, version))) {
         let mut alice = log_in(port, "alice");
         let hmac = alice.call(&CreateDelegationTokenRequest::default(), version).hmac;

@@ -1,18 +1,16 @@
 //! A static quorum becomes a dynamic one, and then changes its members with the tools.
 
+use test_support::cluster::Cluster;
+use test_support::programs::{run, tool};
+use test_support::wait::{eventually, wait_until};
+
 use super::*;
 
 /// Runs a tool until it succeeds, and returns what it prints.
-fn eventually(name: &str, words: &[&str]) -> String {
-    let end = Instant::now() + PATIENCE;
-    loop {
-        let output = run(name, words);
-        if output.status.success() {
-            return String::from_utf8(output.stdout).expect("text");
-        }
-        assert!(Instant::now() < end, "{name} {words:?}: {output:?}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+fn tool_when_ready(name: &str, words: &[&str]) -> String {
+    let last_output = std::fmt::from_fn(|f| write!(f, "{name} {words:?} succeeds: {:?}", run(name, words)));
+    let output = eventually(last_output, || Some(run(name, words)).filter(|output| output.status.success()));
+    String::from_utf8(output.stdout).expect("text")
 }
 
 /// Runs `remove-controller`, which must fail, and returns its error.
@@ -29,7 +27,7 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
     let servers = cluster.bootstrap();
     let refusal = refused_removal(&servers, "2", "AAAAAAAAAAAAAAAAAAAABw", &[]);
     assert!(refusal.contains("kafka-features upgrade --feature kraft.version=1"), "{refusal}");
-    let upgraded = eventually("kafka-features", &["--bootstrap-server", &servers, "upgrade", "--release-version", "4.3"]);
+    let upgraded = tool_when_ready("kafka-features", &["--bootstrap-server", &servers, "upgrade", "--release-version", "4.3"]);
     assert!(upgraded.contains("kraft.version was upgraded to 1.\n"), "{upgraded}");
 
     let quorum = cluster.admin().await.describe_metadata_quorum().await.expect("described");
@@ -48,7 +46,7 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
     cluster.start_nodes(&[id]);
     assert_eq!(cluster.admin().await.describe_metadata_quorum().await.expect("described").voters.len(), 2);
     let file = cluster.nodes[usize::from(id) - 1].properties.display().to_string();
-    eventually("kafka-metadata-quorum", &["--bootstrap-server", &servers, "--command-config", &file, "add-controller"]);
+    tool_when_ready("kafka-metadata-quorum", &["--bootstrap-server", &servers, "--command-config", &file, "add-controller"]);
     // Its vote counts: the other one that is left could not elect a leader alone.
     cluster.take(quorum.leader_id).kill();
     let new = NewTopic { name: "t".to_owned(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
@@ -66,7 +64,7 @@ async fn later_levels_wait_for_all_voters_and_let_one_be_unregistered() {
     let refusal = refused_removal(&servers, "2", "AAAAAAAAAAAAAAAAAAAABw", &["--unregister"]);
     assert!(refusal.contains("needs metadata.version 4.4-IV2") && refusal.contains("--feature metadata.version=33"), "{refusal}");
     cluster.start_nodes(&[3]);
-    eventually("kafka-features", &["--bootstrap-server", &servers, "upgrade", "--release-version", "4.4"]);
+    tool_when_ready("kafka-features", &["--bootstrap-server", &servers, "upgrade", "--release-version", "4.4"]);
     cluster.spread_metadata();
 
     let quorum = cluster.admin().await.describe_metadata_quorum().await.expect("described");
@@ -74,8 +72,8 @@ async fn later_levels_wait_for_all_voters_and_let_one_be_unregistered() {
     let (id, directory) = (leaving.replica_id.to_string(), leaving.replica_directory_id.to_string());
     let leader = format!("127.0.0.1:{}", quorum.nodes[&quorum.leader_id][0].port);
     let wait_for_controllers = |count: usize| {
-        let listed = || eventually("kafka-cluster", &["list-endpoints", "--bootstrap-controller", &leader]).lines().count() - 1;
-        crate::broker::hung_disks::wait_until("the controllers are listed", || listed() == count);
+        let listed = || tool_when_ready("kafka-cluster", &["list-endpoints", "--bootstrap-controller", &leader]).lines().count() - 1;
+        wait_until("the controllers are listed", || listed() == count);
     };
     wait_for_controllers(3);
     // A controller that runs registers again.

@@ -6,9 +6,9 @@ mod secured;
 use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
-
-use crate::broker::Broker;
-use crate::cluster::tool;
+use test_support::broker::Broker;
+use test_support::programs::{program, tool};
+use test_support::wait::wait_until;
 
 const DEFAULTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/image/server.properties");
 
@@ -22,7 +22,7 @@ struct Container {
 
 impl Container {
     fn new() -> Container {
-        let [clients, controller] = [(); 2].map(|()| crate::broker::free_address().to_string());
+        let [clients, controller] = [(); 2].map(|()| test_support::ports::free_address().to_string());
         let container = Container { dir: tempfile::tempdir().expect("a directory"), variables: Vec::new(), clients, controller };
         container.with("KAFKA_LOG_DIRS={dir}/data KAFKA_MOUNTED_CONF_DIR={dir}/bitnami")
     }
@@ -62,7 +62,7 @@ impl Container {
     }
 
     fn ottla(&self, words: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = program("ottla");
         command.args(words).current_dir(&self.dir).stdin(Stdio::null()).env_clear().env("PATH", "/usr/bin:/bin");
         command.env("KAFKA_LOG4J_ROOT_LOGLEVEL", "ERROR").envs(self.variables.iter().cloned());
         command
@@ -180,8 +180,8 @@ fn one_variable_gives_the_node_a_bucket() {
     // The records of `batch` are older than the default retention.
     node.connect().create_topic_with("t", 1, &[("internal.segment.bytes", "1500"), ("retention.ms", "-1")]);
     for _ in 0..2 {
-        assert_eq!(node.connect().produce("t", 0, crate::broker::batch(&[&"x".repeat(1000)]), -1).error_code, 0);
+        assert_eq!(node.connect().produce("t", 0, test_support::records::batch(&[&"x".repeat(1000)]), -1).error_code, 0);
     }
     let read = || container.ottla(&["consume", "--remote", "store", "t"]).output().expect("runs").stdout;
-    crate::tiered::fixture::wait_until("the store has a record", || read().len() > 1000);
+    wait_until("the store has a record", || read().len() > 1000);
 }

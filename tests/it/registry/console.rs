@@ -1,11 +1,12 @@
 //! The console consumers and the console producer with schemas, and Confluent's tools.
 
 use serde_json::{Value, json};
+use test_support::broker::Broker;
+use test_support::call::{Call, call};
+use test_support::ports::free_address;
 
 use super::{Registry, start};
-use crate::broker::{Broker, free_address};
 use crate::client::share_consumer::{self, begin_at_the_start};
-use crate::tools::{Call, call};
 
 const ORDER: &str =
     r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"},{"name":"note","type":["null","string"],"default":null}]}"#;

@@ -9,9 +9,13 @@ use ottla::protocol::compression::Compression;
 use ottla::protocol::records::Records;
 use rustix::process::Signal;
 use serde_json::json;
+use test_support::broker::Broker;
+use test_support::http::http;
+use test_support::ports::free_address;
+use test_support::wait::eventually;
 
-use super::{Registry, eventually, http, start};
-use crate::broker::{self, Broker, free_address};
+use super::{Registry, start};
+use test_support::broker;
 
 const QUICK: [&str; 2] = ["kafkagroup.session.timeout.ms=1000", "kafkagroup.heartbeat.interval.ms=100"];
 

@@ -8,9 +8,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla::protocol::messages::DeleteTopicsRequest;
 use serde_json::json;
+use test_support::broker::Broker;
+use test_support::http::http;
+use test_support::ports::free_address;
+use test_support::programs::program;
+use test_support::wait::{TIMEOUT, eventually};
 
-use super::{PATIENCE, Registry, command, eventually, http, start};
-use crate::broker::{self, Broker, free_address};
+use super::{Registry, command, start};
+use test_support::broker;
 
 /// Returns the one line with which a command fails.
 fn refusal(command: &mut Command) -> String {
@@ -72,7 +77,7 @@ fn the_users_of_a_jaas_realm_log_in_also_through_a_follower() {
 fn a_large_body_is_refused_before_it_is_sent() {
     let (_broker, registry) = start();
     let mut stream = TcpStream::connect(registry.url.trim_start_matches("http://")).expect("connected");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     stream.write_all(b"POST /subjects/a/versions HTTP/1.1\r\nContent-Length: 9999999999\r\n\r\n").expect("sent");
     assert!(std::io::read_to_string(stream).expect("a response").starts_with("HTTP/1.1 413 "));
 }
@@ -81,7 +86,7 @@ fn a_large_body_is_refused_before_it_is_sent() {
 fn a_client_that_sends_all_of_a_large_body_first_gets_the_refusal_too() {
     let (_broker, registry) = start();
     let mut stream = TcpStream::connect(registry.url.trim_start_matches("http://")).expect("connected");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let body = "x".repeat(20 << 20);
     let request = format!("POST /subjects/a/versions HTTP/1.1\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(request.as_bytes()).expect("sent");
@@ -125,7 +130,7 @@ fn the_launcher_and_the_variables_of_the_image_configure_it() {
     let file = dir.path().join("schema-registry.properties");
     std::fs::write(&file, format!("listeners=http://{address}\nkafkastore.bootstrap.servers=PLAINTEXT://{}\n", broker.address))
         .expect("written");
-    let launched = Registry::start_command(Command::new(env!("CARGO_BIN_EXE_schema-registry-start")).arg(&file).env("KAFKA_LOG", "off"));
+    let launched = Registry::start_command(program("schema-registry-start").arg(&file).env("KAFKA_LOG", "off"));
     assert_eq!(launched.url, format!("http://{address}"));
 
     let mut in_image = command(&broker.address.to_string(), &[]);

@@ -4,6 +4,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::programs::program;
 
 use super::{Registry, start};
 
@@ -25,7 +26,7 @@ impl User {
     }
 
     fn ottla(&self) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = program("ottla");
         command.env_clear().env("HOME", self.folder.path()).env("KAFKA_SCHEMA_REGISTRY_URL", &self.url);
         command.current_dir(self.folder.path()).stdin(Stdio::null());
         command

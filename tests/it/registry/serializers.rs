@@ -6,10 +6,10 @@ use ottla::serdes::prost_reflect::{DescriptorPool, DynamicMessage};
 use ottla::serdes::{Deserializer, RegistryClient, Schema, SchemaChoice, Serializer, SubjectNameStrategy};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use test_support::broker::Broker;
+use test_support::call::call;
 
 use super::{Registry, start};
-use crate::broker::Broker;
-use crate::tools::call;
 
 const FIRST: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [{"name": "item", "type": "string"}]}"#;
 const SECOND: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [

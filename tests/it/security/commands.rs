@@ -4,10 +4,10 @@ use ottla::client::{Admin, ClientConfig, ClientKind};
 use ottla::security::allow_commands;
 use ottla::security::sasl::SaslClient;
 use serde_json::json;
+use test_support::call::call;
 
 use super::oauth::{Issuer, token};
 use super::{SECRET, Secured, fails, succeeds};
-use crate::tools::call;
 
 /// A script that counts its runs.
 struct Script {

@@ -3,13 +3,14 @@
 use std::process::Output;
 
 use ottla::common::java_options::VARIABLES;
+use test_support::programs::program;
 
 use super::*;
 
 /// Lists the topics over a listener, with these options in a variable.
 fn list(node: &Secured, protocol: &str, more: &str, variable: &str, options: &str) -> Output {
     let file = node.write("client.properties", &node.properties(protocol, more));
-    let mut tool = std::process::Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut tool = program("ottla");
     tool.args(["topics", "--list", "--command-config", &file]).env("XDG_CONFIG_HOME", "/nonexistent").env(variable, options);
     tool.current_dir(&node.dir).output().expect("runs")
 }

@@ -6,9 +6,11 @@ use ottla::client::{Producer, ProducerRecord};
 use ottla::protocol::api_key::Api;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
+use test_support::connection::{Connection, produce_request};
+use test_support::records::batch;
+use test_support::wait::TIMEOUT;
 
 use super::*;
-use crate::broker::{Connection, batch, produce_request};
 
 fn login(mechanism: &str, user: &str, password: &str) -> String {
     format!("sasl.mechanism={mechanism}\nsasl.username={user}\nsasl.password={password}")
@@ -167,7 +169,7 @@ async fn clients_renew_their_sessions_until_their_user_is_deleted() {
     let admin = node.connect("SASL_SSL", &carol).await.expect("connects");
     let config = node.config(ClientKind::Producer, "SASL_SSL", &carol);
     let producer = Producer::connect(&config).await.expect("connects");
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let renewals = "kafka_server_socketservermetrics_successful_reauthentication_total{listener=\"SASL_SSL\",mechanism=\"SCRAM-SHA-256\"}";
     while node.metric(renewals) < 2.0 {
         assert!(Instant::now() < end, "the sessions do not end");

@@ -24,12 +24,9 @@ use std::time::{Duration, Instant};
 use ottla::client::{Admin, ClientConfig, ClientError, ClientKind};
 use ottla::security::certificates::{Authority, Issued, Validity};
 use tempfile::TempDir;
-
-use crate::broker::{Broker, command};
-use crate::tools::{Call, call};
-
-/// Long enough that only a hang reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
+use test_support::broker::{Broker, command};
+use test_support::call::{Call, call};
+use test_support::wait::TIMEOUT;
 
 /// Every password of these tests contains it, and no log may.
 const SECRET: &str = "s3cret";
@@ -83,7 +80,7 @@ impl Secured {
 
     /// Waits for a line of the log with this text, and returns the rest of the line.
     fn logged(&self, text: &str) -> String {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let log = std::fs::read_to_string(self.dir.path().join("log")).expect("the log");
             assert!(!log.contains(SECRET), "{log}");

@@ -3,11 +3,11 @@
 use ottla::protocol::api_key::ApiKey;
 use ottla::security::internal::{AwsCredentials, SignedRequest, Signer, region_of_host, sts_url};
 use ottla::security::secret::Secret;
+use test_support::call::{Call, call};
 
 use super::aws_mock::{self, Msk, SESSION_TOKEN};
 use super::web::{Asked, Web};
 use super::{fails, succeeds};
-use crate::tools::{Call, call};
 
 /// The two files that AWS documents, each up to the options of its module.
 const IAM: &str = "sasl.mechanism=AWS_MSK_IAM\nsasl.client.callback.handler.class=software.amazon.msk.auth.iam.IAMClientCallbackHandler\n\

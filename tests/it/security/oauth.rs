@@ -9,8 +9,9 @@ use std::time::{Instant, UNIX_EPOCH};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
+use test_support::wait::TIMEOUT;
 
-use super::{PATIENCE, SECRET, Secured};
+use super::{SECRET, Secured};
 
 pub(super) struct Issuer {
     pub(super) url: String,
@@ -128,7 +129,7 @@ async fn the_broker_follows_the_issuer_to_a_new_key() {
     let old = holding(&secured, &token(1, "kafka", 3600));
     secured.connect("SASL_SSL", &old).await.expect("logs in");
     issuer.key.store(2, Ordering::SeqCst);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while let Err(error) = secured.connect("SASL_SSL", &issuer.client("orders")).await {
         assert!(Instant::now() < end, "{error}");
     }

@@ -33,7 +33,7 @@ async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_wh
     // The broker's listener stands for a server that the client does not trust.
     let (to_stranger, proxy) = (proxy(node.address("SSL").to_string()), proxy(address.to_owned()));
     // Nothing listens there, so the port refuses connections, as a firewall would.
-    let closed = crate::broker::free_address().to_string();
+    let closed = test_support::ports::free_address().to_string();
     let list_at = |url: &str| {
         let properties = issuer.client("orders").replace(&issuer.url, url) + "\nsasl.login.retry.backoff.max.ms=0";
         node.tool("SASL_SSL", &properties, "kafka-topics --list")

@@ -4,6 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
+use test_support::wait::TIMEOUT;
+
 use super::*;
 
 const PAST: Validity = Validity { from_ms: 1_577_836_800_000, to_ms: 1_580_000_000_000 };
@@ -93,7 +95,7 @@ async fn a_new_authority_comes_in_steps() {
     node.logged("listener SSL keeps its certificates: other brokers could no longer connect");
     replace(&node, "server.pem", &server_certificate(&next, Validity::days(300)).keystore());
     replace(&node, "ca.pem", &[node.authority.certificate(), next.certificate()].concat());
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while node.metric(DAYS_LEFT).round() != 300.0 {
         assert!(Instant::now() < end, "the node does not take the new key");
         look(&node).await;
@@ -113,7 +115,7 @@ async fn a_revocation_counts_while_the_node_runs_and_no_bad_file_undoes_it() {
     // A keystore that is broken at the same time does not hold the list up.
     replace(&node, "server.pem", "");
     replace(&node, "crl.pem", &list(&[&left.certificate], Validity::days(9)));
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while node.connect("SSL", &holder(&node, &left)).await.is_ok() {
         assert!(Instant::now() < end, "the revoked certificate still gets in");
         look(&node).await;
@@ -197,7 +199,7 @@ fn a_node_that_the_others_must_refuse_does_not_start() {
             dir.path().display()
         );
         write("server.properties", &properties);
-        crate::cluster::tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file]);
+        test_support::programs::tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file]);
         // A node may start under a new name.
         for (keystore, reason) in
             bad_keystores(&authority).into_iter().filter(|(_, reason)| !reason.contains("is for") && !reason.contains("lacks"))
@@ -236,7 +238,7 @@ fn a_node_starts_if_the_others_may_accept_it() {
         for (name, text) in [("ca.pem", trusted), ("node.pem", server_certificate(&own, validity).keystore()), ("properties", properties)] {
             std::fs::write(path(name), text).expect("written");
         }
-        crate::cluster::tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &path("properties")]);
+        test_support::programs::tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &path("properties")]);
         let mut command = command(&["--config", &path("properties")]);
         let mut node = command.current_dir(&dir).env("KAFKA_LOG", "warn").stderr(Stdio::piped()).spawn().expect("it starts");
         let mut lines = BufReader::new(node.stderr.take().expect("a pipe")).lines().map_while(Result::ok);

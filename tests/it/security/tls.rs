@@ -1,7 +1,9 @@
 //! Listeners with TLS: records, certificates of every kind of wrong, and new ones while the broker runs.
 
+use test_support::connection::Connection;
+use test_support::wait::wait_until;
+
 use super::*;
-use crate::broker::Connection;
 
 /// January 2020 and January 2200.
 const PAST: Validity = Validity { from_ms: 1_577_836_800_000, to_ms: 1_580_000_000_000 };
@@ -65,7 +67,7 @@ async fn a_clients_certificate_is_checked_and_names_its_principal() {
     node.connect("SASL_SSL", ALICE).await.expect("without the listener's prefix, a login needs no certificate");
     // A failed handshake is counted only after connection.failed.authentication.delay.ms.
     let failed = || node.metric("kafka_server_socketservermetrics_failed_authentication_total{listener=\"SSL\",mechanism=\"\"}");
-    crate::broker::hung_disks::wait_until("the refusals are counted", || failed() >= 4.0);
+    wait_until("the refusals are counted", || failed() >= 4.0);
     assert_eq!(failed(), 4.0);
 }
 

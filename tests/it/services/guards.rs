@@ -4,8 +4,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-use super::{Node, PATIENCE, basic};
-use crate::registry::eventually;
+use test_support::wait::{TIMEOUT, eventually};
+
+use super::{Node, basic};
 
 /// Each port, and a request that it answers with 200.
 const PORTS: [(&str, &str); 5] = [
@@ -77,7 +78,7 @@ fn silent_and_slow_connections_keep_nobody_out_and_cost_the_broker_nothing() {
             let mut silent: Vec<TcpStream> = (0..if name == "metrics" { 60 } else { 300 }).map(connect).collect();
             assert_eq!(node.status(name, request, &[]), 200, "{name}");
             assert!(node.tool(&["topics", "create", &format!("{name}-{}", beginning.len())]).status.success(), "{name}");
-            silent[0].set_read_timeout(Some(PATIENCE)).expect("a timeout");
+            silent[0].set_read_timeout(Some(TIMEOUT)).expect("a timeout");
             assert!(!matches!(silent[0].read(&mut [0]), Ok(1)), "{name}");
         }
     }

@@ -11,22 +11,20 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
+use std::process::{Command, Output, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::broker::free_address;
-use crate::registry::eventually;
+use test_support::ports::free_address;
+use test_support::process::Process;
+use test_support::programs::program;
+use test_support::wait::{TIMEOUT, eventually};
 
 const SERVICES: [&str; 4] = ["schema-registry", "connect", "sql", "ui"];
-/// Long enough that only a hang reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A node with its services, killed when dropped.
 struct Node {
-    child: Child,
+    process: Process,
     dir: tempfile::TempDir,
     /// What follows `ready on`, by the name before it. It also has the port of the `metrics`.
     urls: BTreeMap<String, String>,
@@ -34,12 +32,11 @@ struct Node {
 
 impl Node {
     fn start(with: &str, more: &[&str]) -> Node {
-        Node::start_by(Command::new(env!("CARGO_BIN_EXE_ottla")), with, more)
+        Node::start_by(program("ottla"), with, more)
     }
 
     /// `command` ends with the program.
     fn start_by(mut command: Command, with: &str, more: &[&str]) -> Node {
-        crate::watchdog::watch();
         let (dir, metrics) = (tempfile::tempdir().expect("a directory"), free_address());
         let file = |name: &str| std::fs::File::create(dir.path().join(name)).expect("a file");
         command.args(["serve", "--listen", "127.0.0.1:0", "--with", with, "--data"]).arg(dir.path().join("data")).args(more);
@@ -47,11 +44,11 @@ impl Node {
             command.args(["--override", &format!("metrics.listener={metrics}")]);
         }
         command.env("KAFKA_LOG", "info").env("XDG_STATE_HOME", dir.path()).env("TMPDIR", dir.path());
-        let child = command.stdin(Stdio::piped()).stdout(file("out")).stderr(file("log")).spawn().expect("it starts");
-        let mut node = Node { child, dir, urls: BTreeMap::new() };
+        let process = Process::spawn(command.stdin(Stdio::piped()).stdout(file("out")).stderr(file("log")));
+        let mut node = Node { process, dir, urls: BTreeMap::new() };
         let wanted = 1 + if with == "all" { SERVICES.len() } else { with.split(',').count() };
         node.urls = eventually("all are ready", || {
-            assert!(node.child.try_wait().expect("a state").is_none(), "{}", node.log());
+            assert!(node.process.try_wait().expect("a state").is_none(), "{}", node.log());
             let text = node.read("out");
             let lines = text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')?.split_once(" ready on "));
             let urls: BTreeMap<_, _> = lines.map(|(name, rest)| (name.to_owned(), rest.split(' ').next().unwrap().to_owned())).collect();
@@ -75,9 +72,7 @@ impl Node {
 
     /// Waits for a line of the log that has all the parts.
     fn logs(&self, parts: &[&str]) {
-        eventually(&format!("the log has {parts:?}"), || {
-            self.log().lines().find(|line| parts.iter().all(|it| line.contains(it))).map(drop)
-        });
+        eventually(format!("the log has {parts:?}"), || self.log().lines().find(|line| parts.iter().all(|it| line.contains(it))).map(drop));
     }
 
     /// `HOST:PORT`.
@@ -86,7 +81,7 @@ impl Node {
     }
 
     fn tool(&self, words: &[&str]) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = program("ottla");
         command.args(words).args(["--bootstrap-server", &self.urls["ottla"]]).env("HOME", self.dir.path()).env_remove("KAFKA_CLI_COMPAT");
         command.stdin(Stdio::null()).output().expect("it runs")
     }
@@ -101,7 +96,7 @@ impl Node {
         let usual = usual.iter().map(String::as_str).filter(|line| !has(line.split(' ').next().unwrap()));
         let head: String = usual.chain(headers.iter().copied()).map(|line| format!("{line}\r\n")).collect();
         let (mut stream, mut response) = (TcpStream::connect(address).ok()?, String::new());
-        stream.set_read_timeout(Some(PATIENCE)).ok()?;
+        stream.set_read_timeout(Some(TIMEOUT)).ok()?;
         stream.write_all(format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n{head}\r\n{body}").as_bytes()).ok()?;
         let _ = stream.read_to_string(&mut response);
         Some((response.split(' ').nth(1)?.parse().ok()?, response))
@@ -109,13 +104,6 @@ impl Node {
 
     fn status(&self, name: &str, request: &str, headers: &[&str]) -> u16 {
         self.ask(name, request, headers).unwrap_or_else(|| panic!("{name} does not answer {request}")).0
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

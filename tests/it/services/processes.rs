@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use test_support::connection::Connection;
+use test_support::records::batch;
+use test_support::wait::eventually;
 
 use super::{Node, SERVICES};
-use crate::broker::{Connection, batch, send_signal};
-use crate::registry::eventually;
 
 fn of_process(id: u32, file: &str) -> String {
     String::from_utf8_lossy(&std::fs::read(format!("/proc/{id}/{file}")).unwrap_or_default()).into_owned()
@@ -31,15 +32,17 @@ fn signal(id: u32, signal: Signal) {
 
 impl Node {
     fn process(&self, name: &str) -> u32 {
-        eventually(&format!("{name} has a process"), || {
+        eventually(format!("{name} has a process"), || {
             let mut ids = std::fs::read_dir("/proc").ok()?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-            ids.find(|id| stat(*id, 1) == self.child.id().to_string() && of_process(*id, "cmdline") == format!("ottla\0service\0{name}\0"))
+            ids.find(|id| {
+                stat(*id, 1) == self.process.id().to_string() && of_process(*id, "cmdline") == format!("ottla\0service\0{name}\0")
+            })
         })
     }
 
     /// Waits until `ottla health` has a finding of this kind about the service.
     fn is_found(&self, kind: &str, name: &str) {
-        eventually(&format!("health finds {kind} for {name}"), || {
+        eventually(format!("health finds {kind} for {name}"), || {
             let report: Value = serde_json::from_slice(&self.tool(&["health", "--output", "json"]).stdout).ok()?;
             let check = report["checks"].as_array()?.iter().find(|check| check["name"] == "services")?;
             check["findings"]
@@ -51,7 +54,7 @@ impl Node {
     }
 
     fn serves(&self, name: &str) {
-        eventually(&format!("{name} serves"), || self.ask(name, "GET /serving", &[]).filter(|(status, _)| *status == 200).map(drop));
+        eventually(format!("{name} serves"), || self.ask(name, "GET /serving", &[]).filter(|(status, _)| *status == 200).map(drop));
     }
 
     fn has_metric(&self, line: &str) {
@@ -68,7 +71,7 @@ fn a_service_that_ends_comes_back_on_its_port_and_the_node_says_so() {
     let node = Node::start("all", &[]);
     for (name, how) in SERVICES.into_iter().zip([Signal::KILL, Signal::TERM, Signal::ABORT, Signal::KILL]) {
         let first = node.process(name);
-        assert!(stat(first, 16).parse::<i32>().unwrap() >= (stat(node.child.id(), 16).parse::<i32>().unwrap() + 5).min(19), "{name}");
+        assert!(stat(first, 16).parse::<i32>().unwrap() >= (stat(node.process.id(), 16).parse::<i32>().unwrap() + 5).min(19), "{name}");
         signal(first, how);
         node.is_found("serviceRestarted", name);
         assert_ne!(node.process(name), first);
@@ -105,8 +108,8 @@ fn a_frozen_service_is_reported_and_does_not_hold_up_the_stop() {
     node.is_found("serviceSilent", "sql");
     node.has_metric("ottla_service_up{service=\"sql\"} 0");
     assert!(node.tool(&["topics", "create", "meanwhile"]).status.success());
-    send_signal(&node.child, Signal::TERM);
-    assert_eq!(eventually("the node ends", || node.child.try_wait().unwrap()).code(), Some(0));
+    node.process.signal(Signal::TERM);
+    assert_eq!(eventually("the node ends", || node.process.try_wait().unwrap()).code(), Some(0));
     assert_eq!(processes.map(is_gone), [true; 4]);
 }
 
@@ -116,7 +119,7 @@ fn services_end_with_a_node_that_is_killed() {
     let processes = SERVICES.map(|name| node.process(name));
     assert!(processes.iter().all(|id| !of_process(*id, "environ").contains("hunter2")));
     signal(processes[0], Signal::STOP);
-    send_signal(&node.child, Signal::KILL);
+    node.process.signal(Signal::KILL);
     eventually("they have ended", || processes.into_iter().all(is_gone).then_some(()));
 }
 
@@ -131,7 +134,7 @@ fn a_service_has_the_input_the_output_and_the_log_levels_of_its_node() {
             (node.status("connect", &format!("PUT /connectors/{name}/config {{{config}, {text}}}"), &[]) < 300).then_some(())
         });
     }
-    writeln!(node.child.stdin.as_mut().expect("piped"), "a typed line").expect("written");
+    writeln!(node.process.stdin.as_mut().expect("piped"), "a typed line").expect("written");
     eventually("the line comes out", || node.read("out").contains("a typed line\n").then_some(()));
     let levels = "ottla::connect::storage::topic=WARN,ottla=DEBUG";
     let set = ["configs", "--alter", "--entity-type", "broker-loggers", "--entity-name", "1", "--add-config", levels];
@@ -178,5 +181,5 @@ fn no_write_fails_while_each_service_is_flooded_overloaded_frozen_and_killed() {
             std::thread::sleep(std::time::Duration::from_millis(2));
         }
     });
-    assert!(node.child.try_wait().expect("a state").is_none(), "{}", node.log());
+    assert!(node.process.try_wait().expect("a state").is_none(), "{}", node.log());
 }

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use ottla::security::internal::http_client::{HttpClient, Limits};
 use ottla::security::tls::ClientTls;
 use serde_json::{Value, json};
+use test_support::wait::eventually;
 
 use super::{Node, basic};
-use crate::registry::eventually;
 
 const ANN: &str = "ann:ann-secret";
 const FILE_SOURCE: &str = "CREATE SOURCE CONNECTOR f WITH ('connector.class'='FileStreamSource', 'topic'='f', 'file'='/dev/null');";

@@ -1,6 +1,8 @@
 //! A node with `--with schema-registry` validates schemas against that registry, without any setting.
 
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
+
+use test_support::programs::program;
 
 use super::Node;
 
@@ -8,7 +10,7 @@ use super::Node;
 /// only the registry can call unknown.
 fn refusal(node: &Node, options: &[&str]) -> String {
     let run = |words: &str, input: Stdio| -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = program("ottla");
         command.args(words.split(' ')).args(["--bootstrap-server", &node.urls["ottla"]]).args(options);
         command.env("HOME", node.dir.path()).env_remove("KAFKA_CLI_COMPAT").stdin(input).output().expect("it runs")
     };

@@ -3,9 +3,11 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use test_support::broker::Broker;
+use test_support::http::http;
+use test_support::programs::program;
+
 use super::Node;
-use crate::broker::Broker;
-use crate::registry::http;
 
 /// The command of each server, the prefix of its variables, its variable for Java, and a path.
 const SERVERS: [(&[&str], &str, &str, &str); 3] = [
@@ -35,7 +37,7 @@ fn a_login_is_never_dropped_in_silence() {
     for (words, prefix, java, path) in SERVERS {
         let run = |lines: &str, flags: &[&str], (name, value): (&str, &str)| {
             std::fs::write(dir.path().join("properties"), lines).expect("written");
-            let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+            let mut command = program("ottla");
             command.args(words).args(["properties", "--port", "0", "--bootstrap-server", &broker.address.to_string()]).args(flags);
             outcome(command.current_dir(dir.path()).env("HOME", dir.path()).env("TMPDIR", dir.path()).env(name, value), path)
         };
@@ -67,7 +69,7 @@ fn the_file_of_a_node_and_the_options_for_java_secure_its_services() {
         format!("connect.authentication.password.file={users}\nconnect.group.id=other\nui.read.only=true\nui.login=none"),
     )
     .expect("written");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut command = program("ottla");
     command.env("KSQL_OPTS", format!("-Djava.security.auth.login.config={jaas} -Dauthentication.method=BASIC -Dauthentication.realm=R"));
     let node = Node::start_by(command, "all", &["--config", &file]);
     assert_eq!([("connect", "GET /connectors"), ("sql", "GET /info")].map(|(name, request)| node.status(name, request, &[])), [401; 2]);
@@ -86,7 +88,7 @@ fn a_node_says_why_a_service_does_not_start() {
         (&["sql", "--override=sql.ksql.readonly.topics="], "ksql.readonly.topics is empty"),
         (&["sql", "--config=properties"], "write sql.authentication.password.file"),
     ] {
-        let (mut command, data) = (Command::new(env!("CARGO_BIN_EXE_ottla")), tempfile::tempdir().expect("a directory"));
+        let (mut command, data) = (program("ottla"), tempfile::tempdir().expect("a directory"));
         command.args(["serve", "--listen", "127.0.0.1:0", "--data"]).arg(data.path().join("data")).arg("--with").args(flags);
         let refused = outcome(command.current_dir(dir.path()).env("HOME", dir.path()).env("TMPDIR", dir.path()), "/");
         assert!(refused.as_ref().is_err_and(|said| said.contains(reason)), "{flags:?}: {refused:?}");

@@ -2,11 +2,14 @@
 
 use ottla::protocol::batch::{BatchBuilder, Batches};
 use ottla::protocol::compression::Compression;
+use test_support::broker::command;
+use test_support::ports::free_address;
+use test_support::programs::tool;
+use test_support::records::batch_of;
+use test_support::wait::wait_until;
 
 use super::*;
-use crate::broker::hung_disks::wait_until;
-use crate::broker::{batch_of, command, free_address, metrics};
-use crate::cluster::tool;
+use crate::broker::metrics;
 
 const REJECT: i8 = 3;
 const NAME: &str = "errors.deadletterqueue.topic.name";
@@ -225,7 +228,7 @@ async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
     it.set(COPY, "true");
     for (name, reason) in [("dlq.other", "--feature share.version=2"), ("__dlq", "must not start with '__'"), ("dlq.a/b", "is invalid")] {
         let line = format!("kafka-configs --bootstrap-server {} --alter --group g --add-config {NAME}={name}", it.broker.address);
-        let output = crate::tools::call(&line).output().await;
+        let output = test_support::call::call(&line).output().await;
         assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
     }
     // A node of Kafka 4.3 would never archive an archiving record.
@@ -239,7 +242,7 @@ async fn the_verifiable_consumer_acknowledges_by_a_pattern() {
     it.connection.create_topic_with("dlq.g", 1, &[IS_QUEUE]);
     let words = "--topic t --group-id g --max-messages 4 --acknowledgement-mode sync --ack-pattern accept,renew,reject";
     let line = format!("kafka-verifiable-share-consumer --bootstrap-server {} {words}", it.broker.address);
-    let events = String::from_utf8(crate::tools::call(&line).output().await.stdout).expect("text");
+    let events = String::from_utf8(test_support::call::call(&line).output().await.stdout).expect("text");
     assert!(events.contains(r#""ackTypeCounts":{"ACCEPT":1,"REJECT":1,"RENEW":1}"#), "{events}");
     let mut letters = it.letters();
     letters.sort();

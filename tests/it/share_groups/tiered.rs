@@ -1,8 +1,10 @@
 //! A share group whose records only the bucket has.
 
+use test_support::records::values;
+use test_support::wait::wait_until;
+
 use super::*;
-use crate::broker::values;
-use crate::tiered::fixture::{EARLIEST_LOCAL, Tiered, value, wait_until};
+use crate::tiered::fixture::{EARLIEST_LOCAL, Tiered, value};
 
 const REJECT: i8 = 3;
 

@@ -21,10 +21,10 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
     ("crates/tools/src/environment/volumes.rs", "it runs in the image"),
     ("crates/tools/src/server/processes.rs", "ps lists the processes"),
     ("crates/wire/src/common/process.rs", "a child shows whether SIGHUP is ignored"),
-    ("tests/it/broker/mod.rs", "only tests for Linux call these functions"),
     ("tests/it/broker/start.rs", "the test runs only on Linux"),
     ("tests/it/services/processes.rs", "the tests run only on Linux"),
     ("tests/it/tools/recognition.rs", "those tests run only on Linux"),
+    ("tests/support/broker.rs", "only tests for Linux call these functions"),
 ];
 
 /// The files of the product that may call `current_exe`, which on macOS can be a link with a tool's name.

@@ -1,14 +1,14 @@
 //! Leaders that lack something: records, their log start, or a part of the list of segments.
 
-use std::process::Command;
-
 use ottla::protocol::error_code::ErrorCode;
 use rustix::process::Signal;
 use serde_json::Value;
+use test_support::files::copy_dir;
+use test_support::programs::program;
+use test_support::wait::{eventually, wait_until};
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_for, wait_until};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files};
 use super::replicas::{ALWAYS_SKIPS, KEEPS_ALL, await_isr, reassign, stop};
-use crate::broker::copy_dir;
 
 const DELAY: &str = "remote.log.delete.delay.ms=3600000";
 const ONE_LIST: &str = "rlmm.config.remote.log.metadata.topic.num.partitions=1";
@@ -91,8 +91,7 @@ fn a_reader_of_the_bucket_skips_deleted_records() {
     tiered.fill("t", "1");
     for (start, numbers) in [(15, 15..30), (32, 0..0)] {
         assert_eq!(tiered.delete_records("t", start), ErrorCode::None);
-        let output =
-            Command::new(env!("CARGO_BIN_EXE_ottla")).args(["consume", "t", "--remote"]).arg(tiered.store()).output().expect("runs");
+        let output = program("ottla").args(["consume", "t", "--remote"]).arg(tiered.store()).output().expect("runs");
         assert!(output.status.success(), "{output:?}");
         let read: Vec<i64> = String::from_utf8_lossy(&output.stdout).lines().map(|line| line.parse().expect("a number")).collect();
         assert_eq!(read, Vec::from_iter(numbers));
@@ -378,10 +377,10 @@ fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_ba
     tiered.start_node(3);
     assert_eq!(offsets(&tiered, "t"), (6, 6));
 
-    let ottla = |line: &str| Command::new(env!("CARGO_BIN_EXE_ottla")).args(line.split(' ')).arg(tiered.store()).output().expect("runs");
+    let ottla = |line: &str| program("ottla").args(line.split(' ')).arg(tiered.store()).output().expect("runs");
     let read = ottla("consume t --remote");
     assert!(read.stdout.is_empty(), "{read:?}");
-    let restored = wait_for("a backup that has the topic", || {
+    let restored = eventually("a backup that has the topic", || {
         let report: Value = serde_json::from_slice(&ottla("restore --dry-run --output json --from").stdout).ok()?;
         report["partitions"].as_array()?.iter().find(|it| it["topic"] == "t").cloned()
     });

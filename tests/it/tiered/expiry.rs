@@ -2,8 +2,9 @@
 
 use ottla::protocol::error_code::ErrorCode;
 use rustix::process::Signal;
+use test_support::wait::wait_until;
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, wait_until};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered};
 
 const SWITCH_OFF: &str = "remote.storage.enable=false,remote.log.delete.on.disable=true";
 const DELAY: &str = "remote.log.delete.delay.ms=3600000";
@@ -173,7 +174,7 @@ fn kafka_15313_a_topic_that_nobody_leads_goes_after_its_grace_time() {
     tiered.fill("t", "2");
     let old = tiered.objects("t");
     let foreign = tiered.store().join("t-e9zgLXAPQ4WIEAODV1D62g/0");
-    crate::broker::copy_dir(old[0].parent().expect("a folder"), &foreign);
+    test_support::files::copy_dir(old[0].parent().expect("a folder"), &foreign);
     tiered.take(2).terminate();
     tiered.tool("kafka-topics --delete --topic t");
     tiered.take(1).terminate();
@@ -194,7 +195,7 @@ fn kafka_16711_uploads_go_on_after_a_move_between_disks() {
     tiered.fill("t", "1");
     tiered.take(1).terminate();
     tiered.configure(1, &[&format!("log.dirs={},{other}", tiered.data(1).display())]);
-    crate::cluster::tool("kafka-storage", &["format", "-g", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &tiered.properties(1)]);
+    test_support::programs::tool("kafka-storage", &["format", "-g", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &tiered.properties(1)]);
     tiered.start_node(1);
     let (path, moved) =
         (tiered.dir.path().join("plan.json"), format!(r#"{{"topic":"t","partition":0,"replicas":[1],"log_dirs":[{other:?}]}}"#));

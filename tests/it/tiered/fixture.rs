@@ -3,7 +3,6 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::time::{Duration, Instant};
 
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -11,9 +10,12 @@ use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, List
 use ottla::protocol::messages::metadata_response::MetadataResponsePartition;
 use ottla::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest, MetadataRequest};
 use tempfile::TempDir;
-
-use crate::broker::{Broker, Connection, batch, command, free_address, values};
-use crate::cluster::tool;
+use test_support::broker::{Broker, command};
+use test_support::connection::Connection;
+use test_support::ports::free_address;
+use test_support::programs::{program, tool};
+use test_support::records::{batch, values};
+use test_support::wait::{eventually, wait_until};
 
 pub(crate) const EARLIEST: i64 = -2;
 pub(crate) const EARLIEST_LOCAL: i64 = -4;
@@ -136,8 +138,8 @@ impl Tiered {
     /// Runs a tool's command line against this cluster.
     pub(crate) fn try_tool(&self, line: &str) -> Output {
         let mut words = line.split_whitespace();
-        let program = Path::new(env!("CARGO_BIN_EXE_ottla")).with_file_name(words.next().expect("a tool"));
-        std::process::Command::new(program).args(words).args(["--bootstrap-server", &self.bootstrap()]).output().expect("runs")
+        let name = words.next().expect("a tool");
+        program(name).args(words).args(["--bootstrap-server", &self.bootstrap()]).output().expect("runs")
     }
 
     /// As [`Tiered::try_tool`], for a tool that must succeed. Returns what it prints.
@@ -178,13 +180,13 @@ impl Tiered {
     }
 
     pub(crate) fn await_log(&self, id: usize, text: &str) {
-        wait_until(&format!("node {id} logs '{text}'"), || self.log(id).contains(text));
+        wait_until(format!("node {id} logs '{text}'"), || self.log(id).contains(text));
     }
 
     /// Waits until the store has the three objects of each of these segments, and no others.
     pub(crate) fn await_remote_segments(&self, topic: &str, first_offsets: &[i64]) {
         let has_them = || self.remote_segments(topic) == first_offsets && self.objects(topic).len() == 3 * first_offsets.len();
-        wait_until(&format!("the store has {first_offsets:?} of {topic}"), has_them);
+        wait_until(format!("the store has {first_offsets:?} of {topic}"), has_them);
     }
 
     /// Returns the metadata of partition 0.
@@ -195,7 +197,7 @@ impl Tiered {
 
     /// Waits until a running broker leads partition 0, and connects to it.
     pub(crate) fn leader(&self, topic: &str) -> Connection {
-        wait_for("a leader", || {
+        eventually("a leader", || {
             let mut leader = self.processes[usize::try_from(self.partition(topic)?.leader_id).ok()?].as_ref()?.connect();
             list_offset(&mut leader, topic, -1).map(|_| leader)
         })
@@ -211,17 +213,17 @@ impl Tiered {
 
     /// Returns the leader's answer to ListOffsets for partition 0.
     pub(crate) fn offset(&self, topic: &str, timestamp: i64) -> i64 {
-        wait_for("an offset", || list_offset(&mut self.leader(topic), topic, timestamp))
+        eventually("an offset", || list_offset(&mut self.leader(topic), topic, timestamp))
     }
 
     pub(crate) fn await_offset(&self, topic: &str, timestamp: i64, offset: i64) {
-        wait_until(&format!("ListOffsets {timestamp} of {topic} gives {offset}"), || self.offset(topic, timestamp) == offset);
+        wait_until(format!("ListOffsets {timestamp} of {topic} gives {offset}"), || self.offset(topic, timestamp) == offset);
     }
 
     /// Returns the numbers at these offsets of partition 0. It asks again where a consumer would.
     pub(crate) fn read(&self, topic: &str, offsets: Range<i64>) -> Vec<i64> {
         let (mut numbers, mut next) = (Vec::new(), offsets.start);
-        wait_until(&format!("{offsets:?} of {topic} are read"), || {
+        wait_until(format!("{offsets:?} of {topic} are read"), || {
             let (data, from) = (self.leader(topic).fetch(topic, 0, next), next);
             assert_ne!(ErrorCode::from_code(data.error_code), ErrorCode::OffsetOutOfRange, "offset {next}");
             for (offset, value) in values(&data).into_iter().filter(|(offset, _)| (from..offsets.end).contains(offset)) {
@@ -265,22 +267,6 @@ impl Drop for Tiered {
             eprintln!("node {id}:\n{}", lines[lines.len().saturating_sub(25)..].join("\n"));
         }
     }
-}
-
-/// Waits until `look` finds something. Only a hang reaches the limit.
-pub(crate) fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let end = Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(Instant::now() < end, "never: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
-pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    wait_for(what, || holds().then_some(()));
 }
 
 pub(crate) fn list_offset(broker: &mut Connection, topic: &str, timestamp: i64) -> Option<i64> {

@@ -1,16 +1,20 @@
 //! A node in the test's own process, whose store is in memory and fails or hangs on demand.
 
 use std::ops::Range;
-use std::path::Path;
 
 use ottla::broker::TemporaryBroker;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::ListOffsetsRequest;
 use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_bucket::{Fault, Memory, Operation};
+use test_support::connection::Connection;
+use test_support::ports::free_address;
+use test_support::programs::program;
+use test_support::records::batch;
+use test_support::wait::wait_until;
 
-use super::fixture::{EARLIEST_LOCAL, value, wait_until};
-use crate::broker::{Connection, batch, free_address, metrics};
+use super::fixture::{EARLIEST_LOCAL, value};
+use crate::broker::metrics;
 
 pub(super) struct Node {
     pub(super) broker: TemporaryBroker,
@@ -43,9 +47,8 @@ impl Node {
     /// Returns the exit code of a tool's command line, and all that it prints.
     pub(super) fn run(&self, line: &str) -> (Option<i32>, String) {
         let mut words = line.split_whitespace();
-        let program = Path::new(env!("CARGO_BIN_EXE_ottla")).with_file_name(words.next().expect("a tool"));
-        let output =
-            std::process::Command::new(program).args(words).args(["--bootstrap-server", self.broker.address()]).output().expect("runs");
+        let name = words.next().expect("a tool");
+        let output = program(name).args(words).args(["--bootstrap-server", self.broker.address()]).output().expect("runs");
         (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
     }
 

@@ -1,8 +1,9 @@
 //! Records that only one of the two tiers has, although both should.
 
 use ottla::protocol::error_code::ErrorCode;
+use test_support::wait::wait_until;
 
-use super::fixture::{EARLIEST, LATEST_TIERED, Tiered, files, wait_until};
+use super::fixture::{EARLIEST, LATEST_TIERED, Tiered, files};
 
 fn uploaded_and_on_disk(brokers: usize) -> Tiered {
     let tiered = Tiered::start(brokers, &[]);

@@ -18,8 +18,7 @@ use ottla::storage::meta_properties::MetaProperties;
 use ottla_log::internal::accept_loss;
 use ottla_log::internal::tier::{RemoteEnd, TierConfig};
 use proptest::prelude::*;
-
-use crate::broker::{batch, batch_of};
+use test_support::records::{batch, batch_of};
 
 const PRODUCER: i64 = 7;
 /// The history of [`Disks::filled`], which has a segment for each epoch.
@@ -71,7 +70,7 @@ impl Disks {
             progress: Arc::default(),
         };
         // A child that another test is starting can hold the last lock for a moment.
-        let dirs = super::fixture::wait_for("the directories open", || LogDirs::open(options.clone()).ok());
+        let dirs = test_support::wait::eventually("the directories open", || LogDirs::open(options.clone()).ok());
         dirs.load(&|_| Arc::default());
         dirs
     }

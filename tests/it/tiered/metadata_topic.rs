@@ -6,9 +6,11 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla_remote::SegmentMetadata;
 use ottla_remote::list::SegmentList;
 use ottla_remote::records::{Event, METADATA_TOPIC, OWNER_TOPIC, SegmentState, partitioning_key};
+use test_support::ports::free_address;
+use test_support::records::batch;
+use test_support::wait::wait_until;
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, Tiered, wait_until};
-use crate::broker::{batch, free_address};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, Tiered};
 
 const ONE_PARTITION: &str = "rlmm.config.remote.log.metadata.topic.num.partitions=1";
 

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 
 use ottla::protocol::error_code::ErrorCode;
 use ottla_remote::{RemoteStorage, marker};
+use test_support::files::copy_dir;
+use test_support::wait::wait_until;
 
 use super::elections::stored_starts;
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files, wait_until};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, files};
 use super::restore::fixture::{BACKUP, COMPACTED, Clients, await_backup, stated};
-use crate::broker::copy_dir;
 
 const RENEWS_SOON: &str = "remote.log.sweep.interval.ms=200";
 

@@ -14,11 +14,13 @@ use ottla::protocol::messages::fetch_response::PartitionData;
 use ottla::protocol::messages::{FetchRequest, ListTransactionsRequest};
 use ottla::protocol::records::Records;
 use ottla_bucket::{ErrorKind, Fault, Operation};
+use test_support::connection::{Connection, fetch_request, only_partition};
+use test_support::records::{batch, values};
+use test_support::wait::{eventually, wait_until};
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, value, wait_for, wait_until};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, value};
 use super::in_memory::Node;
 use crate::broker::transactions::Producer;
-use crate::broker::{Connection, batch, fetch_request, only_partition, values};
 
 /// A fetch ends with its records, however loaded the machine is.
 const PATIENT: (&str, &str) = ("remote.fetch.max.wait.ms", "600000");
@@ -148,7 +150,7 @@ fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tier
     for offset in [0, 11, 21] {
         let request = FetchRequest { isolation_level: 1, ..fetch_request("t", 0, offset) };
         let data =
-            wait_for("records", || Some(only_partition(tiered.leader("t").call(&request, 12))).filter(|it| !bytes_of(it).is_empty()));
+            eventually("records", || Some(only_partition(tiered.leader("t").call(&request, 12))).filter(|it| !bytes_of(it).is_empty()));
         batches(&data)
             .into_iter()
             .for_each(|(offset, _, is_dropped)| assert_eq!(is_dropped, offset > 2 && !ends_in_commit, "offset {offset}"));
@@ -170,7 +172,7 @@ fn an_empty_leader_ends_the_open_transactions_as_they_had_ended() {
     std::fs::remove_dir_all(tiered.data(1).join("t-0")).expect("removed");
     tiered.start_node(1);
     let request = FetchRequest { isolation_level: 1, ..fetch_request("t", 0, 0) };
-    let data = wait_for("records", || Some(only_partition(tiered.leader("t").call(&request, 12))).filter(|it| !bytes_of(it).is_empty()));
+    let data = eventually("records", || Some(only_partition(tiered.leader("t").call(&request, 12))).filter(|it| !bytes_of(it).is_empty()));
     assert_eq!((data.last_stable_offset, data.high_watermark), (12, 12));
     assert_eq!(batches(&data).iter().map(|batch| batch.2).collect::<Vec<_>>(), [false, true].repeat(5));
 }
@@ -240,7 +242,8 @@ fn a_search_that_the_store_does_not_answer_fails_and_does_not_skip_to_the_disk()
 
 /// Waits until a fetch brings records or an error.
 fn outcome(connection: &mut Connection, offset: i64) -> Result<Vec<(i64, String)>, ErrorCode> {
-    let data = wait_for("an outcome", || Some(connection.fetch("t", 0, offset)).filter(|it| it.error_code != 0 || !values(it).is_empty()));
+    let data =
+        eventually("an outcome", || Some(connection.fetch("t", 0, offset)).filter(|it| it.error_code != 0 || !values(it).is_empty()));
     ErrorCode::from_code(data.error_code).into_result().map(|()| values(&data))
 }
 

@@ -1,8 +1,10 @@
 //! The replicas of tiered partitions: rebuilds, early rolls, repairs, and brokers without the store.
 
 use ottla::protocol::error_code::ErrorCode;
+use test_support::programs::program;
+use test_support::wait::wait_until;
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered, wait_until};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, Tiered};
 
 pub(super) const KEEPS_ALL: &str = "local.retention.bytes=-2";
 /// A follower waits for the store for a part of this time, and then copies from its leader.
@@ -10,11 +12,11 @@ pub(super) const ALWAYS_SKIPS: &str = "replica.lag.time.max.ms=600000";
 
 pub(super) fn await_isr(tiered: &Tiered, topic: &str, isr: &[i32]) {
     let is_it = |found: Vec<i32>| found.len() == isr.len() && isr.iter().all(|id| found.contains(id));
-    wait_until(&format!("the ISR of {topic} is {isr:?}"), || tiered.partition(topic).is_some_and(|it| is_it(it.isr_nodes)));
+    wait_until(format!("the ISR of {topic} is {isr:?}"), || tiered.partition(topic).is_some_and(|it| is_it(it.isr_nodes)));
 }
 
 fn await_offline(tiered: &Tiered, topic: &str, offline: &[i32]) {
-    wait_until(&format!("{offline:?} of {topic} are offline"), || tiered.partition(topic).is_some_and(|it| it.offline_replicas == offline));
+    wait_until(format!("{offline:?} of {topic} are offline"), || tiered.partition(topic).is_some_and(|it| it.offline_replicas == offline));
 }
 
 pub(super) fn reassign(tiered: &Tiered, replicas: &[i32]) {
@@ -253,7 +255,7 @@ fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
     tiered.await_offset("t", EARLIEST_LOCAL, 20);
     restart(&mut tiered, 1, &["remote.log.storage.system.enable=false", "log.retention.bytes=1"]);
     await_offline(&tiered, "t", &[1]);
-    let check = std::process::Command::new(env!("CARGO_BIN_EXE_ottla")).args(["check", "--config", &tiered.properties(1)]).output();
+    let check = program("ottla").args(["check", "--config", &tiered.properties(1)]).output();
     let check = check.expect("runs");
     assert!(!check.status.success() && String::from_utf8_lossy(&check.stdout).contains("its replicas would be offline"), "{check:?}");
     // This shows that retention has run.
@@ -326,9 +328,7 @@ fn check_drops_no_record_that_the_store_may_have() {
         let file = std::fs::File::options().write(true).open(data.join(format!("t-0/{offset:020}.log"))).expect("opened");
         std::os::unix::fs::FileExt::write_all_at(&file, b"x", 500).expect("written");
     };
-    let check = |words: &str| {
-        std::process::Command::new(env!("CARGO_BIN_EXE_ottla")).arg("check").arg(&data).args(words.split(' ')).output().expect("runs")
-    };
+    let check = |words: &str| program("ottla").arg("check").arg(&data).args(words.split(' ')).output().expect("runs");
     damage(10);
     for words in ["--repair", "--accept-loss t-0", "--accept-loss t-0 --uploads-end t-0:30", "--repair --uploads-end t-1:0"] {
         let output = check(words);

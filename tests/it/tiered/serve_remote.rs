@@ -3,9 +3,12 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::fixture::{files, wait_until};
-use crate::broker::{Broker, batch, command};
-use crate::cluster::tool;
+use test_support::broker::{Broker, command};
+use test_support::programs::{program, tool};
+use test_support::records::batch;
+use test_support::wait::wait_until;
+
+use super::fixture::files;
 
 fn serve(dir: &Path, options: &str) -> Command {
     let mut node = command(&["--listen", "127.0.0.1:0", "--until-stdin-ends"]);
@@ -31,7 +34,7 @@ fn uploads_and_stays_with_its_store(data: &str) {
     let records = ["--num-records", "3", "--record-size", "600000", "--throughput", "-1"];
     tool("kafka-producer-perf-test", &[["--bootstrap-server", &address, "--topic", "t"].as_slice(), &records].concat());
     wait_until("the store has two records", || {
-        let read = Command::new(env!("CARGO_BIN_EXE_ottla")).args(["consume", "--remote", &store, "t"]).output().unwrap();
+        let read = program("ottla").args(["consume", "--remote", &store, "t"]).output().unwrap();
         read.stdout.len() >= 1_200_000
     });
     assert_eq!(node.terminate(), Some(0));
@@ -84,7 +87,7 @@ const QUICK: &str = "--override remote.backup.interval.ms=100 --override log.rem
 
 /// Returns both outputs of a tool, with one space between words.
 fn said(dir: &Path, line: &str) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_ottla")).args(line.split(' ')).current_dir(dir).output().unwrap();
+    let output = program("ottla").args(line.split(' ')).current_dir(dir).output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 

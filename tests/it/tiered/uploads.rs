@@ -4,9 +4,12 @@ use std::ops::Range;
 
 use ottla::broker::TemporaryBroker;
 use ottla_bucket::{ErrorKind, Fault, Memory, Operation};
+use test_support::connection::Connection;
+use test_support::files::data_dir;
+use test_support::records::batch;
+use test_support::wait::wait_until;
 
-use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, list_offset, value, wait_until};
-use crate::broker::{Connection, batch, data_dir};
+use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, list_offset, value};
 
 fn start(store: &str, more: &[(&str, &str)]) -> (TemporaryBroker, Connection) {
     let url = format!("memory://{store}");

@@ -7,10 +7,11 @@ use ottla::client::internal::{Peek, peek};
 use ottla::client::{ClientConfig, ClientKind, Cluster};
 use ottla_bucket::{ErrorKind, Fault, Operation};
 use serde_json::Value;
+use test_support::records::{batch, values};
+use test_support::wait::{eventually, wait_until};
 
-use super::fixture::{Tiered, value, wait_for, wait_until};
+use super::fixture::{Tiered, value};
 use super::in_memory::Node;
-use crate::broker::{batch, values};
 
 const HEALTH: &str = "ottla health --output json";
 
@@ -44,7 +45,7 @@ fn uploads_that_fail_show_with_their_cause_until_they_go_on() {
     node.produce(0, 35..55);
     wait_until("two segments wait", || of_topic(&node, "copylagsegments") == 2.0 && of_topic(&node, "copyerrors_total") > 0.0);
     assert_eq!(of_topic(&node, "copylagbytes"), 2.0 * segment_bytes);
-    let message = wait_for("a finding", || finding(&row(&node), "tieringFailing"));
+    let message = eventually("a finding", || finding(&row(&node), "tieringFailing"));
     assert!(message.contains("t-0 on broker 1 (26.12 KiB not uploaded)") && message.contains(".log"), "{message}");
     let gauges = || ["upload_stalled_seconds", "failing_partitions"].map(|name| node.metric(&format!("ottla_remote_{name}")) > 0.0);
     assert_eq!(gauges(), [true; 2]);
@@ -73,7 +74,7 @@ fn a_backup_that_fails_shows_with_its_age() {
     wait_until("the backup has an age", || row(&node)["summary"].as_str().is_some_and(|it| it.contains("the backup is")));
     node.disturb(Operation::Put, "backup", Fault::Fail(ErrorKind::Denied));
     node.connect().create_topic("new", 1);
-    wait_for("a finding", || finding(&row(&node), "backupBehind"));
+    eventually("a finding", || finding(&row(&node), "backupBehind"));
     wait_until("the backup ages", || node.metric("ottla_backup_age_seconds") > 10.0 * node.metric("ottla_backup_interval_seconds"));
     node.store.clear_faults();
     wait_until("all is well", || row(&node)["status"] == "ok");
@@ -85,7 +86,7 @@ fn a_broker_that_refuses_a_tiered_partition_is_a_problem() {
     tiered.configure(2, &["remote.log.storage.system.enable=false"]);
     (0..=2).for_each(|id| tiered.start_node(id));
     tiered.create("t", "1:2", &[]);
-    let message = wait_for("a finding", || finding(&bucket_row(&tiered.try_tool(HEALTH).stdout), "tieredPartitionRefused"));
+    let message = eventually("a finding", || finding(&bucket_row(&tiered.try_tool(HEALTH).stdout), "tieredPartitionRefused"));
     assert_eq!(message, "1 broker refusing tiered partitions: 2 (1 partition)");
 }
 

@@ -9,9 +9,10 @@ use ottla::protocol::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
     MetadataRequest, create_acls_response,
 };
+use test_support::broker::Broker;
+use test_support::call::call;
 
-use super::{call, session};
-use crate::broker::Broker;
+use super::session;
 use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
 
 /// A binding as a deletion reports it.

@@ -1,6 +1,6 @@
 //! Arguments that need no cluster: help, versions, mistakes.
 
-use super::call;
+use test_support::call::call;
 
 const SERVER: &str = "--bootstrap-server localhost:1";
 

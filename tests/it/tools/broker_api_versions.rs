@@ -1,7 +1,7 @@
 //! `kafka-broker-api-versions` against a broker.
 
-use super::call;
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::call;
 
 #[tokio::test]
 async fn each_request_has_a_line() {

@@ -6,10 +6,12 @@ use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::protocol::api_key::ApiKey;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_support::broker::Broker;
+use test_support::call::call;
+use test_support::programs::{self};
 
 use super::screen::{CLEAR, DOWN, ESC, Screen, UP, is_normal, text};
-use super::{at, call, done, executable, produce, refused};
-use crate::broker::Broker;
+use super::{at, done, produce, refused};
 use crate::client::proxy::{Mood, Proxy};
 
 /// 2026-01-01T00:00:00Z.
@@ -367,7 +369,7 @@ async fn the_terminal_is_restored_however_it_ends() {
         assert_eq!(screen.ends().await, Some(code));
     }
     let mut shell = std::process::Command::new("sh");
-    shell.arg("-i").env("PS1", "prompt>").env("XDG_CONFIG_HOME", "/nonexistent").env("OTTLA", executable("ottla")).env_remove("ENV");
+    shell.arg("-i").env("PS1", "prompt>").env("XDG_CONFIG_HOME", "/nonexistent").env("OTTLA", programs::path("ottla")).env_remove("ENV");
     let mut screen = Screen::of(&shell);
     screen
         .shows(&["prompt>"])

@@ -9,8 +9,8 @@ use ottla::security::security_protocol::SecurityProtocol;
 use ottla::security::settings::Settings;
 use ottla::security::tls::{ClientTls, ServerTls, handshake_in_memory};
 use serde_json::Value;
+use test_support::call::call;
 
-use super::call;
 use super::check::contents;
 
 async fn certificates(within: &Path, words: &str) -> String {

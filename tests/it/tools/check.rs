@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::call;
-use crate::broker::{Broker, batch, data_dir};
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
 use ottla::protocol::messages::DeleteRecordsRequest;
 use ottla::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use test_support::broker::Broker;
+use test_support::call::call;
+use test_support::files::data_dir;
+use test_support::records::batch;
 
 /// A stopped broker's directory: topic `t` with ten batches of two records.
 pub(super) fn stopped() -> (tempfile::TempDir, PathBuf) {
@@ -123,7 +125,7 @@ async fn a_flipped_bit_is_found_with_its_place_and_what_a_repair_would_lose() {
     assert_eq!(fs::metadata(&log).expect("there").len() as usize, third);
     let broker = Broker::start_in(&data);
     let fetched = broker.connect().fetch("t", 0, 0);
-    let values: Vec<String> = crate::broker::values(&fetched).into_iter().map(|(_, value)| value).collect();
+    let values: Vec<String> = test_support::records::values(&fetched).into_iter().map(|(_, value)| value).collect();
     assert_eq!(values, ["a0", "b0", "a1", "b1", "a2", "b2"]);
 }
 
@@ -209,7 +211,7 @@ async fn a_missing_segment_is_found_and_what_is_behind_it_stays() {
     check(&data, " --repair").await;
     assert!(data.join("t-0/00000000000000000014.log").exists() && data.join("t-0/00000000000000000010.index").exists());
     let broker = Broker::start_in(&data);
-    assert_eq!(crate::broker::values(&broker.connect().fetch("t", 0, 13))[0].0, 12);
+    assert_eq!(test_support::records::values(&broker.connect().fetch("t", 0, 13))[0].0, 12);
 }
 
 #[tokio::test]

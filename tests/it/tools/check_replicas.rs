@@ -3,9 +3,11 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::call;
+use test_support::broker::Broker;
+use test_support::call::call;
+use test_support::files::copy_dir;
+
 use super::check::{damage, positions, stopped};
-use crate::broker::{Broker, copy_dir};
 
 /// The directories of three stopped nodes with equal replicas.
 struct Nodes {

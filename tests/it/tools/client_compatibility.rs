@@ -1,7 +1,8 @@
 //! `kafka-client-compatibility` against a broker.
 
+use test_support::broker::Broker;
+
 use super::session;
-use crate::broker::Broker;
 
 #[tokio::test]
 async fn what_clients_do_works_or_is_named() {

@@ -1,7 +1,9 @@
 //! `kafka-client-metrics` against a broker.
 
-use super::{call, session};
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::call;
+
+use super::session;
 
 #[tokio::test]
 async fn a_subscription_is_made_shown_changed_and_deleted() {

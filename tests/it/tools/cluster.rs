@@ -1,7 +1,9 @@
 //! `kafka-cluster` against a node that is broker and controller.
 
-use super::{at, call, refused, session};
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::call;
+
+use super::{at, refused, session};
 use crate::broker::controller_listener::node;
 
 #[tokio::test]

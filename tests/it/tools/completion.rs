@@ -9,10 +9,12 @@ use ottla::common::inert;
 use ottla::tools::internal::words_in_each_shell;
 use proptest::prelude::*;
 use tempfile::TempDir;
+use test_support::broker::Broker;
+use test_support::call::call;
+use test_support::programs::{self};
 use tokio::process::Command;
 
-use super::{call, executable, session};
-use crate::broker::Broker;
+use super::session;
 
 const CASES: &str = include_str!("../../golden/completion.json");
 
@@ -59,7 +61,7 @@ impl User {
     }
 
     fn program(&self, name: &str) -> Command {
-        let programs = executable("ottla").parent().expect("a directory").display().to_string();
+        let programs = programs::path("ottla").parent().expect("a directory").display().to_string();
         let path = format!("{programs}:{}", std::env::var("PATH").unwrap_or_default());
         let mut command = Command::new(name);
         command.env_clear().env("PATH", path).env("HOME", self.home.path()).env("LC_ALL", "C.UTF-8").current_dir(self.home.path());

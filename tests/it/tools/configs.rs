@@ -2,8 +2,10 @@
 
 use std::fs;
 
-use super::{call, session};
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::call;
+
+use super::session;
 
 #[tokio::test]
 async fn configs_of_topics_are_set_shown_and_taken_back() {

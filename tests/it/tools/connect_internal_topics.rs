@@ -1,7 +1,9 @@
 //! `connect-internal-topics`, and a worker that may not create its topics.
 
-use super::{call, session};
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::call;
+
+use super::session;
 
 const TOPICS: &str = "offset.storage.topic=o\nconfig.storage.topic=c\nstatus.storage.topic=s\n";
 

@@ -1,7 +1,6 @@
 //! `kafka-console-consumer` against a broker.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use bytes::Bytes;
 use ottla::protocol::batch::{BatchBuilder, RecordHeader};
@@ -12,16 +11,16 @@ use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, List
 use ottla::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use ottla::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest};
 use rustix::process::Signal;
+use test_support::broker::Broker;
+use test_support::call::call;
+use test_support::records::batch;
+use test_support::wait::TIMEOUT;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout};
 use tokio::sync::mpsc;
 
-use super::{call, session};
-use crate::broker::{Broker, batch};
+use super::session;
 use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
-
-/// Longer than anything here takes; only a failure waits for it.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Two records that have everything, with these timestamps.
 fn rich(first: i64, second: i64) -> Bytes {
@@ -304,7 +303,7 @@ fn interrupt(child: &Child) {
 }
 
 async fn exit_code(child: &mut Child) -> Option<i32> {
-    tokio::time::timeout(PATIENCE, child.wait()).await.expect("it ends").expect("its status").code()
+    tokio::time::timeout(TIMEOUT, child.wait()).await.expect("it ends").expect("its status").code()
 }
 
 #[tokio::test]
@@ -339,7 +338,7 @@ async fn a_topic_that_does_not_exist_yet_is_waited_for_and_read_from_its_first_r
         connection.create_topic(topic, 1);
         connection.produce(topic, 0, batch(&["first"]), -1);
         let mut lines = BufReader::new(child.stdout.take().expect("a piped stdout")).lines();
-        let first = tokio::time::timeout(PATIENCE, lines.next_line()).await.expect("it is read").expect("text");
+        let first = tokio::time::timeout(TIMEOUT, lines.next_line()).await.expect("it is read").expect("text");
         assert_eq!(first.as_deref(), Some("first"));
     }
 }
@@ -390,7 +389,7 @@ async fn a_partition_without_a_leader_keeps_nobody_from_reading_the_others() {
     let broker = without_a_leader().await;
     for start in ["--from-beginning", "--tail 1", "--from 1970-01-01", "--from-beginning --to 2100-01-01"] {
         let line = format!("kafka-console-consumer --bootstrap-server {} --topic t {start} --max-messages 1", broker.address);
-        let transcript = tokio::time::timeout(PATIENCE, call(&line).transcript()).await.expect("it ends");
+        let transcript = tokio::time::timeout(TIMEOUT, call(&line).transcript()).await.expect("it ends");
         let notice = "t-1 has no leader (is its broker down?); it is read as soon as there is one";
         let counted = "! Processed a total of 1 messages";
         let transcript: String = transcript.split_inclusive('\n').filter(|line| !line.contains(", local time ")).collect();
@@ -442,7 +441,7 @@ async fn shared_by(broker: &Broker, members: usize) {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, settled).await.expect("the group settles");
+    tokio::time::timeout(TIMEOUT, settled).await.expect("the group settles");
 }
 
 #[tokio::test]
@@ -470,7 +469,7 @@ async fn four_members_share_three_partitions_and_a_leaver_is_replaced() {
         }
         let mut printed = Vec::new();
         while printed.len() < 3 {
-            let (member, line): (usize, String) = tokio::time::timeout(PATIENCE, lines.recv()).await.expect("a line").expect("a line");
+            let (member, line): (usize, String) = tokio::time::timeout(TIMEOUT, lines.recv()).await.expect("a line").expect("a line");
             printed.push((line, member));
         }
         printed.sort();

@@ -5,10 +5,9 @@ use std::process::Stdio;
 use ottla::protocol::batch::Batches;
 use ottla::protocol::compression::Compression;
 use ottla::protocol::records::Records;
+use test_support::broker::Broker;
+use test_support::call::call;
 use tokio::io::AsyncWriteExt;
-
-use super::call;
-use crate::broker::Broker;
 
 /// A call with this input; the broker's address is left out of the transcript.
 async fn send(broker: &Broker, arguments: &[&str], input: &[u8]) -> String {

@@ -1,7 +1,9 @@
 //! `kafka-console-share-consumer` against a broker.
 
-use super::{call, session};
-use crate::broker::batch;
+use test_support::call::call;
+use test_support::records::batch;
+
+use super::session;
 use crate::client::share_consumer::{begin_at_the_start, start};
 
 #[tokio::test]

@@ -4,9 +4,10 @@ use bytes::Bytes;
 use ottla::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla::protocol::messages::{JoinGroupRequest, SyncGroupRequest};
+use test_support::broker::Broker;
+use test_support::call::call;
 
-use super::{at, call, done, produce, refused, session};
-use crate::broker::Broker;
+use super::{at, done, produce, refused, session};
 
 const HEADER: &str = "GROUP           TOPIC           PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG             CONSUMER-ID     HOST            CLIENT-ID\n";
 

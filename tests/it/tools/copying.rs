@@ -1,7 +1,8 @@
 //! What one console tool prints, the other reads without loss.
 
+use test_support::broker::Broker;
+
 use super::{at, done, refused};
-use crate::broker::Broker;
 
 const READ: &str = "kafka-console-consumer --from-beginning --exit-at-end --quiet";
 

@@ -6,9 +6,10 @@ use ottla::protocol::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, MetadataRequest,
 };
+use test_support::broker::Broker;
+use test_support::call::call;
 
-use super::{call, session};
-use crate::broker::Broker;
+use super::session;
 use crate::client::fake_broker::{Action, Bound, metadata, metadata_for};
 
 #[tokio::test]

@@ -1,7 +1,9 @@
 //! `kafka-delete-records` against a broker.
 
-use super::{call, produce, session};
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::call;
+
+use super::{produce, session};
 
 #[tokio::test]
 async fn records_go_by_file_and_by_flags() {

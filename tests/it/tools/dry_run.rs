@@ -20,9 +20,9 @@ use ottla::protocol::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, ListGroupsRequest, ListGroupsResponse, ListOffsetsRequest, ListOffsetsResponse,
     MetadataRequest, OffsetFetchRequest, OffsetFetchResponse, create_topics_response, delete_topics_response, describe_cluster_response,
 };
+use test_support::call::call;
+use test_support::records::batch;
 
-use super::call;
-use crate::broker::batch;
 use crate::broker::transactions::Producer;
 use crate::client::fake_broker::{Action, Bound, FakeBroker, metadata, metadata_for};
 use crate::client::proxy::{Mood, Proxy, Recorded};

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::call;
+use test_support::call::call;
 
 fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/dump_log")
@@ -115,8 +115,8 @@ async fn json_is_one_object_a_line() {
 
 #[tokio::test]
 async fn a_log_that_a_broker_writes_can_be_shown() {
-    let (_dir, data_dir) = crate::broker::data_dir();
-    let broker = crate::broker::Broker::start_in(&data_dir);
+    let (_dir, data_dir) = test_support::files::data_dir();
+    let broker = test_support::broker::Broker::start_in(&data_dir);
     let data = data_dir.join("busy-0/00000000000000000000.log").display().to_string();
     super::session(&broker, &["kafka-topics --create --topic busy"]).await;
     let lines: String = (0..500).map(|n| format!("line {n}\n")).collect();

@@ -1,7 +1,8 @@
 //! `kafka-features` against a broker.
 
+use test_support::broker::Broker;
+
 use super::session;
-use crate::broker::Broker;
 
 #[tokio::test]
 async fn levels_are_shown_and_changed() {

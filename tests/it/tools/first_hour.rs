@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use regex::Regex;
 use tempfile::TempDir;
+use test_support::broker::Broker;
+use test_support::call::{Call, call};
+use test_support::programs::{self};
 use tokio::process::{Child, Command};
 
 use super::terminal::on_terminal;
-use super::{Call, at, call, done, executable};
-use crate::broker::Broker;
+use super::{at, done};
 
 const README: &str = include_str!("../../../README.md");
 const TUTORIAL: &str = include_str!("../../../docs/start/tour.md");
@@ -60,7 +62,7 @@ impl User {
     fn new() -> User {
         let home = tempfile::tempdir().expect("a folder");
         fs::create_dir(home.path().join("target")).expect("a folder");
-        std::os::unix::fs::symlink(executable("ottla").with_file_name(""), home.path().join("target/debug")).expect("a link");
+        std::os::unix::fs::symlink(programs::directory(), home.path().join("target/debug")).expect("a link");
         User { home, variables: Vec::new() }
     }
 
@@ -137,7 +139,7 @@ async fn the_examples_of_the_tutorial_print_what_it_shows() {
 
 /// Returns `ottla quickstart` of a program without the launchers beside it, as `cargo run` builds it.
 fn lone_tour(folder: &Path) -> Call {
-    fs::hard_link(executable("ottla"), folder.join("ottla")).expect("a link");
+    fs::hard_link(programs::path("ottla"), folder.join("ottla")).expect("a link");
     let mut command = Command::new(folder.join("ottla"));
     command.arg("quickstart").env_clear().env("PATH", "/nonexistent").env("HOME", folder).env("TMPDIR", folder).kill_on_drop(true);
     Call { command, line: "ottla quickstart".to_owned() }
@@ -174,7 +176,7 @@ async fn on_a_terminal_the_tour_ends_with_the_console() {
     // The text scrolls, and each of these steps has its own time limit.
     for text in ["Created topic", "$ ottla lag", "Press Enter to end the tour."] {
         let has_text = || String::from_utf8_lossy(&screen.bytes()).contains(text);
-        crate::registry::eventually(text, || has_text().then_some(()));
+        test_support::wait::eventually(text, || has_text().then_some(()));
     }
     let shown = String::from_utf8_lossy(&screen.bytes()).into_owned();
     let link = Regex::new(r"http://([\w.]+:\d+)/#token=\w+").expect("a pattern").captures(&shown).expect("a link");

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::call;
+use test_support::call::call;
 
 fn files_below(dir: &Path) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = ["completions", "man"]

@@ -1,7 +1,8 @@
 //! `kafka-get-offsets` against a broker.
 
+use test_support::broker::Broker;
+
 use super::{produce, session};
-use crate::broker::Broker;
 
 #[tokio::test]
 async fn offsets_are_chosen_by_place_time_and_partition() {

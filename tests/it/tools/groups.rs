@@ -1,7 +1,8 @@
 //! `kafka-groups` against a broker.
 
+use test_support::broker::Broker;
+
 use super::session;
-use crate::broker::Broker;
 
 #[tokio::test]
 async fn groups_of_every_type_are_listed_and_chosen() {

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use test_support::broker::Broker;
+
 use super::{at, done, produce, refused};
-use crate::broker::Broker;
 
 /// Every call that deletes or moves by a time, which follows it.
 const BY_TIME: [&str; 5] = [

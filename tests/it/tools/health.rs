@@ -5,10 +5,13 @@ use std::net::TcpListener;
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
 use ottla::protocol::error_code::ErrorCode;
+use test_support::broker::{Broker, command};
+use test_support::call::call;
+use test_support::connection::produce_request;
+use test_support::records::batch_of;
 
-use super::{call, done};
+use super::done;
 use crate::broker::transactions::Producer;
-use crate::broker::{Broker, batch_of, command, produce_request};
 
 async fn health(options: &str) -> String {
     call(&format!("ottla health {options}")).transcript().await

@@ -1,7 +1,9 @@
 //! `kafka-leader-election` against a broker.
 
-use super::{call, session};
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::call;
+
+use super::session;
 
 #[tokio::test]
 async fn a_sole_broker_leads_already() {

@@ -4,9 +4,14 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use ottla::protocol::messages::{ControllerRegistrationRequest, UnregisterControllerRequest};
+use test_support::broker::{Broker, command};
+use test_support::call::{Call, call};
+use test_support::connection::Connection;
+use test_support::files::copy_dir;
+use test_support::ports::free_address;
 
-use super::{Call, at, call, done, refused};
-use crate::broker::{Broker, Connection, command, controller_listener, copy_dir, free_address};
+use super::{at, done, refused};
+use crate::broker::controller_listener;
 
 fn on(broker: &Broker, line: &str) -> Call {
     at(broker, &line.replace(' ', "|"))

@@ -1,9 +1,10 @@
 //! `kafka-log-dirs` against a broker.
 
 use regex::Regex;
+use test_support::broker::Broker;
+use test_support::call::call;
 
-use super::{call, session};
-use crate::broker::Broker;
+use super::session;
 
 /// The transcript with the broker's directory and the sizes of its disk replaced.
 async fn transcript(broker: &Broker, lines: &[&str]) -> String {

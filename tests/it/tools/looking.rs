@@ -3,11 +3,12 @@
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::broker::Broker;
+use test_support::programs::{self};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use super::{at, done, executable, produce, refused};
-use crate::broker::Broker;
+use super::{at, done, produce, refused};
 use crate::client::share_consumer::{begin_at_the_start, start};
 
 const FILTERS: [&str; 3] = ["--filter-key a", "--filter-value a", "--filter-header a"];
@@ -90,7 +91,7 @@ async fn a_tool_under_nohup_outlives_its_terminal() {
     // This does what nohup does, which on macOS fails outside a login session.
     let mut command = Command::new("sh");
     command.args(["-c", r#"trap '' HUP; exec "$0" "$@""#]);
-    command.arg(executable("kafka-console-consumer")).env("XDG_CONFIG_HOME", "/nonexistent");
+    command.arg(programs::path("kafka-console-consumer")).env("XDG_CONFIG_HOME", "/nonexistent");
     command.args(["--topic=t", "--from-beginning", "--max-messages=2", &format!("--bootstrap-server={}", broker.address)]);
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();

@@ -1,7 +1,9 @@
 //! `kafka-metadata-quorum` against a node that is broker and controller.
 
-use super::{call, session};
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::call;
+
+use super::session;
 use crate::broker::controller_listener::node;
 
 #[tokio::test]

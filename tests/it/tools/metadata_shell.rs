@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::call;
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::call;
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/metadata_shell");
 

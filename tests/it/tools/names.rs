@@ -5,10 +5,11 @@ use std::path::Path;
 use std::process::Stdio;
 
 use ottla::common::inert;
+use test_support::broker::{Broker, command};
+use test_support::call::{Call, call};
+use test_support::records::batch;
 
 use super::terminal::on_terminal;
-use super::{Call, call};
-use crate::broker::{Broker, batch, command};
 use crate::client::share_consumer::begin_at_the_start;
 
 /// Sets the title, clears the screen, hides text, colours it by C1, turns it round, and forges lines.
@@ -124,7 +125,7 @@ fn tools_write_only_to_the_streams_of_their_session() {
         "lost_brokers.rs",
         "consent.rs",
         "console_consumer/stop.rs",
-        "console_producer/prompt.rs",
+        "console_producer/prompt/mod.rs",
         "src/screen.rs",
     ];
     let mut folders = Vec::from(

@@ -1,9 +1,10 @@
 //! Tables and help on a terminal of 80 columns, and the hints that lead to the right command.
 
-use super::call;
+use test_support::broker::Broker;
+use test_support::call::call;
+
 use super::names::tools;
 use super::terminal::on_terminal;
-use crate::broker::Broker;
 
 /// Returns what a call shows on standard output and standard error, without colours.
 async fn shown(line: &str, columns: u16) -> String {

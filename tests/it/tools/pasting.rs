@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use test_support::broker::Broker;
+use test_support::call::{Call, call};
+
 use super::screen::{Screen, UP};
 use super::terminal::on_terminal;
-use super::{Call, call};
-use crate::broker::Broker;
 
 fn broker() -> Broker {
     let broker = Broker::start();

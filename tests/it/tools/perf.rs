@@ -4,9 +4,10 @@
 use ottla::protocol::batch::Batches;
 use ottla::protocol::records::Records;
 use regex::Regex;
+use test_support::broker::Broker;
+use test_support::call::call;
 
-use super::{call, session};
-use crate::broker::Broker;
+use super::session;
 
 /// Rates, latencies and moments as N, with what stands around them.
 fn masked(text: &str) -> String {

@@ -3,8 +3,10 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use super::{Call, call, done, refused};
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::{Call, call};
+
+use super::{done, refused};
 
 /// A call in which the user's folder for configurations is `home`; its transcript, without the program's address and folder.
 async fn run(home: &Path, broker: &Broker, line: &str) -> String {

@@ -1,9 +1,10 @@
 //! `kafka-reassign-partitions` against a broker that has no other to move anything to.
 
 use regex::Regex;
+use test_support::broker::Broker;
+use test_support::call::call;
 
-use super::{call, session};
-use crate::broker::Broker;
+use super::session;
 
 /// The transcript of calls in a directory, with the broker's own directory replaced.
 async fn transcript(broker: &Broker, dir: &std::path::Path, lines: &[&str]) -> String {

@@ -2,8 +2,9 @@
 
 use std::io::Write;
 
+use test_support::broker::Broker;
+
 use super::{at, done};
-use crate::broker::Broker;
 
 /// Runs each call in both modes. Some of Kafka's tools print their errors on standard output.
 async fn assert_named(broker: &Broker, cases: &[(&str, &str)]) {
@@ -101,8 +102,8 @@ mod processes {
     use rustix::process::{Pid, Signal, kill_process};
     use tokio::process::Child;
 
-    use crate::broker::Broker;
     use crate::tools::{at, call};
+    use test_support::broker::Broker;
 
     async fn await_words(path: &str, words: &str) {
         let began = Instant::now();

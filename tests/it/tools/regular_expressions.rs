@@ -1,10 +1,11 @@
 //! A regular expression has Java's meaning wherever a user gives one.
 
 use ottla::protocol::messages::GetTelemetrySubscriptionsRequest;
+use test_support::broker::Broker;
+use test_support::records::batch;
+use test_support::wait::eventually;
 
 use super::{at, done, refused};
-use crate::broker::{Broker, batch};
-use crate::registry::eventually;
 
 #[tokio::test]
 async fn topics_and_records_are_chosen_as_in_java() {

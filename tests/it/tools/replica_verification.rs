@@ -2,9 +2,10 @@
 
 use regex::Regex;
 use serde_json::{Value, json};
+use test_support::broker::Broker;
+use test_support::call::call;
 
-use super::{call, produce, session};
-use crate::broker::Broker;
+use super::{produce, session};
 
 #[tokio::test]
 async fn it_ends_when_all_records_are_compared() {

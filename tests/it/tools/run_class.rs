@@ -1,7 +1,9 @@
 //! `kafka-run-class`, which runs tools by the names of Kafka's classes.
 
-use super::{call, produce};
-use crate::broker::Broker;
+use test_support::broker::Broker;
+use test_support::call::call;
+
+use super::produce;
 
 #[tokio::test]
 async fn a_class_of_today_or_of_an_earlier_release_runs_its_tool() {

@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::termios::{LocalModes, Winsize};
+use test_support::call::{Call, copy_variables};
+use test_support::process::default_signals;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::terminal::pseudo_terminal;
-use super::{Call, copy_variables};
-use crate::hangs::default_signals;
 
 /// Long enough that only a hang reaches it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) const ESC: &str = "\x1b";
 pub(super) const UP: &str = "\x1b[A";
@@ -92,7 +92,7 @@ impl Screen {
         rustix::termios::tcsetwinsize(&self.terminal, size).expect("a size");
         let is_drawn =
             |shown: &Shown| shown.bytes[before..].windows(4).any(|code| code == b"\x1b[2J") && shown.bytes.ends_with(END_OF_FRAME);
-        timeout(PATIENCE, self.shown.subscribe().wait_for(is_drawn)).await.map(drop).expect("it draws");
+        timeout(TIMEOUT, self.shown.subscribe().wait_for(is_drawn)).await.map(drop).expect("it draws");
     }
 
     pub(super) fn signal(&self, signal: Signal) {
@@ -109,7 +109,7 @@ impl Screen {
             was_met = is_whole && is_met(shown.parser.screen());
             was_met || shown.is_closed
         };
-        let _ = timeout(PATIENCE, self.shown.subscribe().wait_for(is_decided)).await;
+        let _ = timeout(TIMEOUT, self.shown.subscribe().wait_for(is_decided)).await;
         assert!(was_met, "the screen does not show {what}:\n{}", text(self.shown.borrow().parser.screen()));
         self
     }
@@ -137,8 +137,8 @@ impl Screen {
 
     /// Waits for the end, checks that the terminal is as it was before, and returns the exit code.
     pub(crate) async fn ends(&mut self) -> Option<i32> {
-        let status = timeout(PATIENCE, self.child.wait()).await.expect("it ends").expect("a status");
-        timeout(PATIENCE, self.shown.subscribe().wait_for(|shown| shown.is_closed)).await.map(drop).expect("the terminal is closed");
+        let status = timeout(TIMEOUT, self.child.wait()).await.expect("it ends").expect("a status");
+        timeout(TIMEOUT, self.shown.subscribe().wait_for(|shown| shown.is_closed)).await.map(drop).expect("the terminal is closed");
         self.until("its normal state", is_normal).await;
         let modes = rustix::termios::tcgetattr(&self.terminal).expect("the settings").local_modes;
         assert!(modes.contains(LocalModes::ICANON | LocalModes::ECHO), "{modes:?}");

@@ -5,10 +5,11 @@ use bytes::Bytes;
 use ottla::client::producer::partition_for_key;
 use ottla::protocol::batch::{BatchBuilder, RecordHeader};
 use ottla::protocol::compression::Compression;
+use test_support::broker::Broker;
+use test_support::call::{Call, call};
 
 use super::terminal::on_terminal;
-use super::{Call, at, call, done, produce, refused};
-use crate::broker::Broker;
+use super::{at, done, produce, refused};
 
 const ALL: &str = "kafka-console-consumer --from-beginning --exit-at-end --quiet";
 

@@ -1,7 +1,8 @@
 //! Secrets on the command line get a warning, and no warning or error repeats them.
 
+use test_support::broker::Broker;
+
 use super::session;
-use crate::broker::Broker;
 
 /// Returns all that a call prints.
 async fn printed(broker: &Broker, line: &str) -> String {

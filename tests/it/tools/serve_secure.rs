@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::process::Stdio;
 
+use test_support::broker::{Broker, command};
+use test_support::call::call;
+use test_support::files::data_dir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
-
-use super::call;
-use crate::broker::{Broker, command, data_dir};
 
 /// Starts `ottla serve --secure`, and returns it with the command that it prints.
 async fn serve(options: &[&str]) -> (Child, String) {

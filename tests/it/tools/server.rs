@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::call;
+use test_support::call::call;
 
 /// Nobody else's broker may be stopped here.
 fn node_id() -> u32 {

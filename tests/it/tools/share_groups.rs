@@ -1,7 +1,8 @@
 //! `kafka-share-groups` against a broker.
 
+use test_support::records::batch;
+
 use super::{at, done, session};
-use crate::broker::batch;
 use crate::client::share_consumer::{begin_at_the_start, start};
 
 #[tokio::test]

@@ -4,11 +4,12 @@
 
 use std::process::Stdio;
 
+use test_support::broker::Broker;
+use test_support::call::{Call, call};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
+use super::done;
 use super::terminal::on_terminal;
-use super::{Call, call, done};
-use crate::broker::Broker;
 
 const AUTHORIZER: [&str; 5] = [
     "--ephemeral",

@@ -4,10 +4,10 @@ use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use test_support::broker::Broker;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::{at, done, produce};
-use crate::broker::Broker;
 
 async fn filled(records: usize) -> Broker {
     let broker = Broker::start_with(&["--ephemeral", "--override", "group.initial.rebalance.delay.ms=0"]);

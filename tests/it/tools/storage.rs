@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::call;
+use test_support::call::call;
 
 fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/storage")
@@ -107,7 +107,7 @@ async fn a_broker_starts_on_what_was_formatted() {
     let formatted = call(format).within(work.path()).transcript().await;
     assert!(formatted.ends_with("Formatting dynamic metadata voter directory data with metadata.version 4.1-IV1.\n"), "{formatted}");
     let data = work.path().join("data");
-    let broker = crate::broker::Broker::start_in(&data);
+    let broker = test_support::broker::Broker::start_in(&data);
     drop(broker);
     let info = call("kafka-storage info -c server.properties").within(work.path()).transcript().await;
     assert!(info.contains("cluster.id=sB2uZnh5TGWkQnRvM7cFWA"), "{info}");
@@ -125,7 +125,7 @@ async fn a_node_with_static_voters_serves_after_its_format() {
     );
     fs::write(&file, properties).expect("written");
     call("kafka-storage format -t sB2uZnh5TGWkQnRvM7cFWA -c server.properties").within(work.path()).transcript().await;
-    let broker = crate::broker::Broker::start_with(&["--config", &file.display().to_string()]);
+    let broker = test_support::broker::Broker::start_with(&["--config", &file.display().to_string()]);
     let created = call(&format!("kafka-topics --create --topic a --bootstrap-server {}", broker.address)).transcript().await;
     assert!(created.contains("Created topic a."), "{created}");
 }

@@ -1,9 +1,9 @@
 //! What a tool says when there is no broker, or something else, where it looks for one.
 
+use test_support::call::call;
+use test_support::ports::free_address;
 use tokio::net::TcpListener;
 
-use super::call;
-use crate::broker::free_address;
 use crate::client::fake_broker::stranger;
 
 async fn listing(server: &str) -> String {

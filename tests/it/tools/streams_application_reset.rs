@@ -1,7 +1,9 @@
 //! `kafka-streams-application-reset` against a broker.
 
+use test_support::broker::Broker;
+use test_support::records::batch;
+
 use super::session;
-use crate::broker::{Broker, batch};
 
 #[tokio::test]
 async fn offsets_go_back_and_internal_topics_go() {

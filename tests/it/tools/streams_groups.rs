@@ -4,9 +4,11 @@ use ottla::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
 use ottla::protocol::messages::streams_group_topology_description_update_request::{
     TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology,
 };
+use test_support::broker::Broker;
+use test_support::files::data_dir;
+use test_support::records::batch;
 
 use super::session;
-use crate::broker::{Broker, batch, data_dir};
 use crate::streams;
 
 #[tokio::test]

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use test_support::broker::Broker;
+use test_support::call::{Call, call};
 
-use super::{Call, call, done, refused};
-use crate::broker::Broker;
+use super::{done, refused};
 
 /// Returns a command of `ottla`, whose words have no blanks.
 fn ottla(broker: &Broker, words: &str) -> Call {

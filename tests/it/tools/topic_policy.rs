@@ -3,9 +3,12 @@
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::IncrementalAlterConfigsRequest;
 use ottla::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use test_support::broker::{Broker, command};
+use test_support::call::call;
+use test_support::files::data_dir;
+use test_support::records::batch;
 
-use super::{at, call, done, refused};
-use crate::broker::{Broker, batch, command, data_dir};
+use super::{at, done, refused};
 
 fn broker(rules: &[&str]) -> Broker {
     let settings: Vec<String> = rules.iter().map(|rule| format!("--override=topic.policy.{rule}")).collect();
@@ -175,7 +178,7 @@ async fn open_logs_follow_a_default_whose_file_comes_back() {
     assert_eq!(produce(), 0);
     std::fs::write(&file, "max=200").expect("written");
     broker.connect().create_topic("any-change", 1);
-    crate::registry::eventually("the limit applies", || (produce() == ErrorCode::MessageTooLarge.code()).then_some(()));
+    test_support::wait::eventually("the limit applies", || (produce() == ErrorCode::MessageTooLarge.code()).then_some(()));
 }
 
 #[tokio::test]
@@ -213,7 +216,7 @@ async fn a_topic_whose_timestamp_type_cannot_be_resolved_takes_no_records() {
     let produce = || broker.connect().produce("open", 0, batch(&["x"]), 1).error_code;
     assert_eq!(produce(), ErrorCode::KafkaStorageError.code());
     done(at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.message.timestamp.type=LogAppendTime")).await;
-    crate::registry::eventually("records are taken", || (produce() == 0).then_some(()));
+    test_support::wait::eventually("records are taken", || (produce() == 0).then_some(()));
 }
 
 #[tokio::test]
@@ -261,7 +264,7 @@ async fn configs_that_some_nodes_may_not_follow_are_accepted_with_a_warning() {
         ("--broker|01|--add-config|log.retention.ms=-1", "set it for broker 1"),
     ] {
         assert_eq!(alter(words).await.matches(warning).count(), 1, "{words}");
-        crate::registry::eventually(warning, || std::fs::read_to_string(&log).ok().filter(|log| log.contains(warning)));
+        test_support::wait::eventually(warning, || std::fs::read_to_string(&log).ok().filter(|log| log.contains(warning)));
     }
     assert_eq!(alter("--broker|1|--add-config|listener.name.plaintext.ssl.key.password=${env:KEEP}").await, "");
 }
@@ -273,7 +276,7 @@ async fn the_log_warns_of_a_secret_on_which_apache_kafka_would_fail() {
     let start = |command: &mut std::process::Command| {
         Broker::start_command(command.env("KAFKA_LOG", "warn").stderr(std::fs::File::create(&log).expect("created")))
     };
-    let logs = |text: &str| crate::registry::eventually(text, || std::fs::read_to_string(&log).ok().filter(|log| log.contains(text)));
+    let logs = |text: &str| test_support::wait::eventually(text, || std::fs::read_to_string(&log).ok().filter(|log| log.contains(text)));
     let broker = start(with_provider(&data).env("KEEP", "secret"));
     done(at(&broker, "kafka-configs|--alter|--broker|1|--add-config|listener.name.plaintext.ssl.key.password=${env:KEEP}")).await;
     logs("move it to the nodes' files");

@@ -1,7 +1,8 @@
 //! `kafka-topics` against a broker.
 
+use test_support::broker::Broker;
+
 use super::session;
-use crate::broker::Broker;
 
 #[tokio::test]
 async fn the_tutorial_works_as_typed() {
@@ -126,7 +127,9 @@ async fn the_shells_are_told_the_names_of_the_cluster_and_remember_them() {
     let cache = tempfile::tempdir().expect("a directory");
     session(&broker, &["kafka-topics --create --topic one --topic two"]).await;
     let names = async |line: String| {
-        let call = super::call("ottla complete topics").argument(&line).variable("XDG_CACHE_HOME", cache.path().to_str().expect("UTF-8"));
+        let call = test_support::call::call("ottla complete topics")
+            .argument(&line)
+            .variable("XDG_CACHE_HOME", cache.path().to_str().expect("UTF-8"));
         let transcript = call.transcript().await;
         transcript.split_once('\n').expect("a line").1.to_owned()
     };

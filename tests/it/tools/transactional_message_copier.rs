@@ -1,9 +1,10 @@
 //! `kafka-transactional-message-copier` against a broker, called as Kafka's system tests call it.
 
 use serde_json::Value;
+use test_support::broker::Broker;
+use test_support::call::call;
 
-use super::{at, call, done, refused};
-use crate::broker::Broker;
+use super::{at, done, refused};
 
 /// Returns how many records a run has copied, by its last line.
 async fn copy(broker: &Broker, more: &str) -> Value {

@@ -4,10 +4,12 @@ use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
 use ottla::protocol::error_code::ErrorCode;
 use regex::Regex;
+use test_support::broker::Broker;
+use test_support::connection::produce_request;
+use test_support::records::batch_of;
 
 use super::session;
 use crate::broker::transactions::Producer;
-use crate::broker::{Broker, batch_of, produce_request};
 
 /// The transcript with the numbers of producers, times and durations replaced.
 async fn transcript(broker: &Broker, lines: &[&str]) -> String {

@@ -1,7 +1,8 @@
 //! The verifiable clients: their events.
 
+use test_support::broker::Broker;
+
 use super::{at, done, session};
-use crate::broker::Broker;
 
 /// Times and rates, which differ from run to run, as `T` and `R`.
 async fn events(broker: &Broker, lines: &[&str]) -> String {

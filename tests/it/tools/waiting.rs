@@ -2,12 +2,13 @@
 
 use std::process::Stdio;
 
+use test_support::broker::Broker;
+use test_support::call::{Call, call};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Child;
 use tokio::task::JoinSet;
 
-use super::{Call, call, session};
-use crate::broker::Broker;
+use super::session;
 use crate::client::fake_broker::closed_port;
 use crate::client::proxy::{Mood, Proxy};
 
@@ -123,7 +124,7 @@ async fn every_tool_waits_behind_a_port_that_closes_connections() {
 async fn a_job_that_starts_before_the_broker_makes_its_topic() {
     let address = format!("127.0.0.1:{}", closed_port().await);
     let job = waiting(call(&format!("kafka-topics --bootstrap-server {address} --create --topic orders"))).await;
-    let _broker = Broker::start_command(&mut crate::broker::command(&["--ephemeral", "--listen", &address]));
+    let _broker = Broker::start_command(&mut test_support::broker::command(&["--ephemeral", "--listen", &address]));
     let output = job.wait_with_output().await.expect("it ends");
     assert_eq!((output.status.code(), &output.stdout[..]), (Some(0), &b"Created topic orders.\n"[..]), "{output:?}");
 }

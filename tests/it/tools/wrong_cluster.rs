@@ -4,9 +4,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use ottla::protocol::messages::MetadataRequest;
+use test_support::broker::{Broker, command};
+use test_support::call::{Call, call};
+use test_support::connection::Connection;
+use test_support::ports::free_address;
+use test_support::records::batch;
 
-use super::{Call, at, call, done, refused};
-use crate::broker::{Broker, Connection, batch, command, free_address};
+use super::{at, done, refused};
 use crate::client::proxy::Proxy;
 
 /// Starts a broker that advertises another address, and returns the one at which it listens.

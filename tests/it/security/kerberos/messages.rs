@@ -6,10 +6,10 @@ use bytes::Bytes;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_kerberos::{Config, Initiator, Login, Principal, Refresh, Source};
+use test_support::connection::Connection;
 
 use super::super::logins::{handshake, is_served, with_length};
 use super::*;
-use crate::broker::Connection;
 
 const NO_LAYER: &[u8] = b"\x01\0\0\0";
 

@@ -7,6 +7,7 @@ mod messages;
 mod rules;
 
 use ottla_kerberos::TestKdc;
+use test_support::programs::program;
 
 use super::*;
 
@@ -39,7 +40,7 @@ impl Realm {
 
     /// Returns ottla in this directory, in an environment that names no other realm's files.
     fn ottla(&self, words: &str) -> std::process::Command {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ottla"));
+        let mut command = program("ottla");
         let variables =
             [("KRB5_CONFIG", "krb5.conf"), ("KRB5CCNAME", "cache"), ("KRB5_KTNAME", "default.keytab"), ("XDG_CONFIG_HOME", "/nonexistent")];
         command.args(words.split(' ')).env_clear().envs(variables).current_dir(&self.dir).stdin(std::process::Stdio::null());

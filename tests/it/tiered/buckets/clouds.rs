@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use ottla_bucket::{Condition, ErrorKind};
+use test_support::wait::wait_until;
 
 use super::mock::{AZURE, EMPTY_LIST, GCS, Mock, S3, read_request, refusal, response};
-use crate::tiered::fixture::wait_until;
 
 #[tokio::test]
 async fn a_missing_bucket_or_another_server_is_not_a_missing_object() {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use ottla_bucket::{Bucket, ErrorKind};
 use serde_json::json;
+use test_support::broker::command;
 
 use super::mock::{EMPTY_LIST, Mock, refusal, response};
-use crate::broker::command;
 
 const KEYS: &str = r#"{"AccessKeyId":"GRANTED","SecretAccessKey":"s","Token":"session","Expiration":"2999-01-01T00:00:00Z"}"#;
 const TOKEN: &str = r#"{"access_token":"GRANTED","expires_in":"3600"}"#;

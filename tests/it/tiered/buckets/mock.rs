@@ -20,7 +20,7 @@ pub(super) struct Mock {
 impl Mock {
     /// `answer` gets the head of a request and the beginning of its body. An empty answer hangs.
     pub(super) fn start(mut answer: impl FnMut(&str) -> String + Send + 'static) -> Mock {
-        crate::watchdog::watch();
+        test_support::watchdog::watch();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mock = Mock { url: format!("http://{}", listener.local_addr().unwrap()), requests: Arc::default() };
         let requests = Arc::clone(&mock.requests);

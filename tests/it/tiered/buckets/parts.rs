@@ -14,10 +14,10 @@ use ottla::security::transport::TlsStream;
 use ottla_bucket::{AwsLogin, Bucket, Connection, Error, S3Options};
 use ottla_security::internal::AwsCredentials;
 use ottla_security::internal::http_client::Way;
+use test_support::wait::wait_until;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::mock::{Mock, S3, refusal, response};
-use crate::tiered::fixture::wait_until;
 
 const ACCEPTED: &str = "<Result><UploadId>7</UploadId><ETag>1</ETag></Result>";
 /// Its CRC-32 is the check value of that algorithm.

@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 use std::path::Path;
-use std::process::Command;
 
 use ottla::common::uuid::Uuid;
 use ottla_bucket::Bucket;
 use ottla_remote::{Layout, RemoteStorage};
 use tempfile::TempDir;
+use test_support::programs::program;
 
 use super::{GOLDEN, Partition, TIME, as_the_plug_in, encrypted, settings};
 
@@ -39,7 +39,7 @@ impl Call {
 }
 
 fn ottla(bucket: impl AsRef<Path>, line: &str) -> Call {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut command = program("ottla");
     let output = command.env_clear().args(line.split_whitespace()).arg("--remote").arg(bucket.as_ref()).output().expect("runs");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     Call { is_success: output.status.success(), out: text(&output.stdout), err: text(&output.stderr) }

@@ -1,7 +1,9 @@
 //! What running brokers back up, and what they say about it.
 
+use test_support::wait::wait_until;
+
 use super::fixture::{BACKUP, COMPACTED, Clients, assert_refused, await_backup, end, loss, restore, row, send, serve, stated, try_restore};
-use crate::tiered::fixture::{LATEST_TIERED, Tiered, wait_until};
+use crate::tiered::fixture::{LATEST_TIERED, Tiered};
 
 #[test]
 fn a_schema_does_not_wait_for_the_interval() {

@@ -7,12 +7,14 @@ use std::sync::{Arc, Mutex};
 
 use ottla::client::{ClientError, Producer};
 use serde_json::json;
+use test_support::broker::{Broker, command};
+use test_support::files::copy_dir;
+use test_support::ports::free_address;
 
 use super::fixture::{
     BACKUP, COMPACTED, Clients, await_backup, content, end, lose_disks, new_id, ottla, restore, restore_and_start, send, serve, stated,
     succeeded, try_restore,
 };
-use crate::broker::{Broker, command, copy_dir, free_address};
 use crate::tiered::fixture::{LATEST_TIERED, Tiered, files, value};
 
 const LOADED: [&str; 3] = ["orders", "payments", "state"];

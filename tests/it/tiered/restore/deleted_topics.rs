@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use ottla::client::admin::NewTopic;
 use ottla::protocol::messages::MetadataRequest;
+use test_support::wait::wait_until;
 
 use super::fixture::{BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, restore, stated, try_restore};
-use crate::tiered::fixture::{EARLIEST, LATEST_TIERED, Tiered, files, wait_until};
+use crate::tiered::fixture::{EARLIEST, LATEST_TIERED, Tiered, files};
 
 #[test]
 fn deleted_topics_come_back_into_the_running_cluster() {

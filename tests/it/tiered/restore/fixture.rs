@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 
 use ottla::client::admin::{IsolationLevel, OffsetSpec};
@@ -14,10 +14,12 @@ use ottla::common::random::Random;
 use ottla::common::topic_partition::TopicPartition;
 use ottla::common::uuid::Uuid;
 use serde_json::{Value, json};
+use test_support::broker::{Broker, command};
+use test_support::programs::program;
+use test_support::wait::{eventually, wait_until};
 use tokio::runtime::Runtime;
 
-use crate::broker::{Broker, command};
-use crate::tiered::fixture::{Tiered, files, value, wait_for, wait_until};
+use crate::tiered::fixture::{Tiered, files, value};
 
 pub(crate) const BACKUP: [&str; 4] =
     ["remote.backup.enable=true", "remote.backup.interval.ms=200", "remote.log.deleted.topic.retention.ms=3600000", PATIENT];
@@ -28,7 +30,7 @@ pub(super) const WITH_ACLS: [&str; 2] =
     ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"];
 
 pub(super) fn ottla(line: &str) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_ottla")).args(line.split_whitespace()).output().expect("runs")
+    program("ottla").args(line.split_whitespace()).output().expect("runs")
 }
 
 pub(super) fn succeeded(output: Output) -> String {
@@ -50,7 +52,7 @@ pub(super) fn restore(tiered: &Tiered, options: &str) -> Value {
 
 /// Waits until a dry run says what `holds` waits for.
 pub(crate) fn await_backup(tiered: &Tiered, options: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    wait_for("a backup", || serde_json::from_slice(&try_restore(tiered, &format!("--dry-run {options}")).stdout).ok().filter(&holds))
+    eventually("a backup", || serde_json::from_slice(&try_restore(tiered, &format!("--dry-run {options}")).stdout).ok().filter(&holds))
 }
 
 /// Returns the offsets that a report states for partition 0, unless the bucket has only its end so far.
@@ -135,7 +137,7 @@ impl Clients {
             Some(_) => consumer.subscribe([topic]).expect("a group"),
             None => consumer.assign([name.clone()]),
         }
-        wait_until(&format!("{topic} is read up to {end}"), || {
+        wait_until(format!("{topic} is read up to {end}"), || {
             for record in &self.runtime.block_on(consumer.poll(Duration::from_millis(100))).expect("records") {
                 numbers
                     .insert(record.offset, String::from_utf8_lossy(record.value.as_deref().expect("a value")).parse().expect("a number"));

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use ottla::common::uuid::Uuid;
+use test_support::broker::{Broker, command};
+use test_support::wait::wait_until;
 
 use super::fixture::{
     BACKUP, COMPACTED, Clients, assert_refused, await_backup, lose_disks, new_id, ottla, restore, rewrite_backup, serve, stated, succeeded,
 };
-use crate::broker::{Broker, command};
-use crate::tiered::fixture::{Tiered, wait_until};
+use crate::tiered::fixture::Tiered;
 
 /// Fills two brokers, takes their disks, and restores the controller. Returns the new cluster's id, and
 /// the records of `state`.

@@ -1,10 +1,12 @@
 //! Wrong commands and wrong clusters change nothing.
 
+use test_support::wait::wait_until;
+
 use super::fixture::{
     BACKUP, COMPACTED, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore, restore_and_start, row, serve,
     stated, succeeded, try_restore,
 };
-use crate::tiered::fixture::{Tiered, wait_until};
+use crate::tiered::fixture::Tiered;
 use crate::tiered::ownership::take_over;
 
 #[test]

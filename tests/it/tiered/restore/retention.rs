@@ -5,12 +5,14 @@ use std::path::Path;
 use std::process::Output;
 
 use serde_json::{Value, json};
+use test_support::broker::{Broker, command};
+use test_support::files::copy_dir;
+use test_support::wait::wait_until;
 
 use super::fixture::{
     BACKUP, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore_and_start, stated, succeeded, try_restore,
 };
-use crate::broker::{Broker, command, copy_dir};
-use crate::tiered::fixture::{Tiered, wait_until};
+use crate::tiered::fixture::Tiered;
 
 const TIMERS: [&str; 5] = [
     "remote.log.manager.task.interval.ms=200",
@@ -41,7 +43,7 @@ fn tool(node: &Broker, line: &str) -> String {
 
 fn await_expiry(node: &Broker, topic: &str) {
     let line = format!("get-offsets --topic {topic} --time earliest --bootstrap-server {}", node.address);
-    wait_until(&format!("{topic} has expired"), || ottla(&line).stdout == format!("{topic}:0:30\n").as_bytes());
+    wait_until(format!("{topic} has expired"), || ottla(&line).stdout == format!("{topic}:0:30\n").as_bytes());
 }
 
 fn assert_keeps_records(node: &Broker) {

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use ottla_bucket::{Fault, Operation};
 use serde_json::json;
+use test_support::wait::wait_until;
 
 use super::fixture::{BACKUP, COMPACTED, Clients, PATIENT, await_backup, lose_disks, loss, restore, restore_and_start, row, stated};
-use crate::tiered::fixture::{LATEST_TIERED, Tiered, wait_until};
+use crate::tiered::fixture::{LATEST_TIERED, Tiered};
 use crate::tiered::in_memory::Node;
 
 const RARELY: [&str; 3] = ["remote.backup.enable=true", "remote.backup.interval.ms=3600000", PATIENT];

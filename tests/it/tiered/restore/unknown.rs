@@ -1,10 +1,12 @@
 //! Topics and partitions that have come after the last backup of the metadata.
 
 use serde_json::{Value, json};
+use test_support::files::copy_dir;
+use test_support::records::{batch, values};
+use test_support::wait::{eventually, wait_until};
 
 use super::fixture::{BACKUP, COMPACTED, Clients, assert_refused, await_backup, lose_disks, new_id, restore, row, stated, try_restore};
-use crate::broker::{batch, copy_dir, values};
-use crate::tiered::fixture::{Tiered, value, wait_for, wait_until};
+use crate::tiered::fixture::{Tiered, value};
 
 fn grow(tiered: &Tiered) {
     tiered.tool("kafka-topics --alter --topic t --partitions 2");
@@ -16,7 +18,7 @@ fn grow(tiered: &Tiered) {
 
 fn assert_has_grown(tiered: &Tiered) {
     let second = || values(&tiered.node(1).connect().fetch("t", 1, 0)).first().cloned();
-    assert_eq!(wait_for("a record of the second partition", second), (0, value(0)));
+    assert_eq!(eventually("a record of the second partition", second), (0, value(0)));
 }
 
 /// Starts a node with the topic `t`. Returns a function that sets the stopped node's backup of the

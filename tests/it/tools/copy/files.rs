@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use ottla::protocol::compression::Compression;
+use test_support::broker::Broker;
 
-use super::{FOR_EVER, assert_has, committed, configs, copy, json, read, trim, write};
-use crate::broker::Broker;
+use super::{FOR_EVER, assert_has, copy, json, read, trim, write};
 use crate::tools::{at, done, refused};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,25 +67,6 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
     fs::write(&path, first).unwrap();
     refused(copy("--from-file f restored"), "the source is older than the target").await;
     assert!(!done(at(&broker, "kafka-topics|--list|--exclude-internal")).await.contains("new"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_file_of_version_1_opens_whole() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
-    let stored = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/copy/version-1.ottla");
-    done(copy(dir.path(), &broker, "--from-file").argument(stored)).await;
-    let words = "kafka-console-consumer|--topic=orders|--from-beginning|--exit-at-end|--output=json";
-    let fields = |line: &str| {
-        let record: serde_json::Value = serde_json::from_str(line).unwrap();
-        ["partition", "timestamp", "key", "value", "headers"].map(|name| record[name].to_string())
-    };
-    let mut found: Vec<_> = done(at(&broker, words)).await.lines().map(fields).collect();
-    found.sort();
-    let mut expected: Vec<_> = fs::read_to_string(stored.replace(".ottla", ".jsonl")).unwrap().lines().map(fields).collect();
-    expected.sort();
-    assert_eq!((found.len(), found), (9, expected));
-    assert!(configs(&broker, "orders").await.contains("retention.ms=-1"));
-    assert_eq!(committed(&broker, "billing", "orders").await, Some(2));
 }
 
 #[tokio::test(flavor = "multi_thread")]

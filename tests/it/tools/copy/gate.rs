@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use crate::broker::{Broker, Connection, command, free_address};
+use test_support::broker::{Broker, command};
+use test_support::connection::Connection;
+use test_support::ports::free_address;
 
 pub(super) struct Gate {
     pub(super) broker: Broker,

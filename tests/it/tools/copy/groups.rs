@@ -4,9 +4,9 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use ottla::protocol::compression::Compression;
+use test_support::broker::Broker;
 
 use super::{FOR_EVER, commit, committed, copy, json, write};
-use crate::broker::Broker;
 use crate::tools::{at, done, refused};
 
 #[tokio::test(flavor = "multi_thread")]

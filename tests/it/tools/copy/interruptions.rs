@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 use ottla::common::random::Random;
 use ottla::protocol::compression::Compression;
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::call::Call;
+use test_support::records::batch;
 use tokio::process::Child;
 
 use super::gate::{Gate, Held};
 use super::{FOR_EVER, assert_has, commit, committed, configs, copy, json, read, trim, write};
-use crate::broker::batch;
-use crate::tools::{Call, at, done, refused};
+use crate::tools::{at, done, refused};
 
 /// Starts a copy, and returns when the gate holds one of its requests.
 fn until_held(gate: &Gate, mut copy: Call, passing: u64) -> (Child, Held) {

@@ -15,9 +15,11 @@ use ottla::protocol::batch::{BatchBuilder, BatchError, Batches, Record, RecordHe
 use ottla::protocol::compression::Compression;
 use ottla::protocol::records::Records;
 use serde_json::Value;
+use test_support::broker::Broker;
+use test_support::call::{Call, call};
+use test_support::connection::Connection;
 
-use super::{Call, at, call, done};
-use crate::broker::{Broker, Connection};
+use super::{at, done};
 
 /// The time of the first record. It is long ago, so the topics of these tests keep records for ever.
 const LONG_AGO: i64 = 1_600_000_000_000;

@@ -3,11 +3,12 @@
 use std::fs;
 
 use ottla::protocol::compression::Compression;
+use test_support::broker::Broker;
+use test_support::call::Call;
 
 use super::{FOR_EVER, LONG_AGO, assert_has, commit, committed, copy, json, read, write};
-use crate::broker::Broker;
 use crate::broker::transactions::Producer;
-use crate::tools::{Call, at, done, refused};
+use crate::tools::{at, done, refused};
 
 /// A mistake in the arguments has a second line, about `--help`.
 async fn misused(mut call: Call, words: &str) {

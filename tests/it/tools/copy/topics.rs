@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 use ottla::protocol::batch::Record;
 use ottla::protocol::compression::Compression;
 use serde_json::json;
+use test_support::broker::Broker;
+use test_support::call::call;
 
 use super::{FOR_EVER, assert_has, commit, committed, configs, copy, json, read, trim, write};
-use crate::broker::Broker;
 use crate::broker::transactions::Producer;
-use crate::tools::{at, call, done, refused};
+use crate::tools::{at, done, refused};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_records_arrive_with_their_configs_and_groups() {
@@ -142,7 +143,7 @@ async fn a_target_that_would_harm_records_is_refused() {
     for words in ["", "t", "t u v", "t u/v", "t __consumer_offsets", "t --to-file f --append", "t u --overwrite", "--from-group g"] {
         assert_eq!(copy(format!("{words} --quiet").trim()).output().await.status.code(), Some(2), "{words}");
     }
-    let profiles = |call: crate::tools::Call| call.variable("KAFKA_CONFIG_DIR", &dir.path().display().to_string());
+    let profiles = |call: test_support::call::Call| call.variable("KAFKA_CONFIG_DIR", &dir.path().display().to_string());
     let stored = json!({"profiles": {"safe": {"properties": {"bootstrap.servers": broker.address.to_string()}, "readOnly": true}}});
     std::fs::write(dir.path().join("profiles.json"), stored.to_string()).unwrap();
     for words in ["t new --to-profile safe", "t new"] {

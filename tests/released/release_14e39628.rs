@@ -7,40 +7,28 @@
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use test_support::broker::{Broker, command};
+use test_support::call::call;
+use test_support::wait::{TIMEOUT, wait_until_async};
 
-use crate::broker::{Broker, command};
-use crate::released::{OPENINGS, copy_of};
-use crate::tools::call;
+use super::{OPENINGS, copy_of, output_of};
 
-#[path = "../released/14e39628/program.rs"]
+#[path = "14e39628/program.rs"]
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
 mod program;
 
-/// Only a hang reaches it.
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Runs a call that must succeed, and returns its standard output.
-async fn output_of(line: &str) -> String {
-    let output = call(line).output().await;
-    assert!(output.status.success(), "{line}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
-}
-
 /// Repeats a call until it succeeds with the output that `holds` waits for, and returns that.
 async fn await_output(line: &str, holds: impl Fn(&str) -> bool) -> String {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
+    let mut text = None;
+    wait_until_async(line, async || {
         let output = call(line).output().await;
-        let text = String::from_utf8_lossy(&output.stdout);
-        if output.status.success() && holds(&text) {
-            return text.into_owned();
-        }
-        assert!(Instant::now() < deadline, "{line}: {output:?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        text = Some(String::from_utf8_lossy(&output.stdout).into_owned()).filter(|text| output.status.success() && holds(text));
+        text.is_some()
+    })
+    .await;
+    text.expect("checked")
 }
 
 /// Returns the line that runs a command of `ottla` against a node.
@@ -100,15 +88,13 @@ async fn the_tiered_node_of_14e39628_reads_its_bucket_and_goes_on_uploading() {
             // The node is in another directory than before, so it counts as a clone until it is confirmed.
             output_of(&on(&node, "topics create later")).await;
             assert!(call(&on(&node, "produce later")).input(b"0\n").output().await.status.success());
-            let deadline = Instant::now() + TIMEOUT;
-            let code = loop {
+            let mut code = String::new();
+            wait_until_async("health names the code of the takeover", async || {
                 let health = call(&on(&node, "health --output json")).output().await;
-                if let Some((_, rest)) = String::from_utf8_lossy(&health.stdout).split_once("remote.log.storage.takeover=moved-") {
-                    break rest[..8].to_owned();
-                }
-                assert!(Instant::now() < deadline, "{health:?}");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            };
+                let health = String::from_utf8_lossy(&health.stdout);
+                health.split_once("remote.log.storage.takeover=moved-").map(|(_, rest)| code = rest[..8].to_owned()).is_some()
+            })
+            .await;
             output_of(&on(&node, &format!("configs --alter --broker-defaults --add-config remote.log.storage.takeover=moved-{code}")))
                 .await;
         }
@@ -189,7 +175,7 @@ struct Worker {
 
 impl Worker {
     fn start(node: &Broker, folder: &Path, files: &[&str]) -> Worker {
-        let mut worker = Command::new(command(&[]).get_program());
+        let mut worker = test_support::programs::program("ottla");
         worker.arg("connect").args(files).args(["--port", "0", "--until-stdin-ends", "--override"]);
         worker.arg(format!("bootstrap.servers={}", node.address)).env("KAFKA_LOG", "error").current_dir(folder);
         let mut child = worker.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");

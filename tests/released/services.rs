@@ -8,15 +8,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use test_support::broker::command;
+use test_support::programs;
+use test_support::wait::wait_until;
 
-use crate::broker::command;
-use crate::released::{OPENINGS, copy_of, stored};
+use super::{OPENINGS, copy_of, stored};
 
-/// Long enough that only a hang reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
 const SERVICES: [&str; 3] = ["schema-registry", "connect", "sql"];
 
 /// A node with its services. They stop when it is dropped, because their input ends.
@@ -50,11 +49,9 @@ impl Node<'_> {
 
     /// Runs a line of the shell, and compares its output.
     fn run(&self, line: &str, expected: &str) -> Result<(), String> {
-        let program = command(&[]);
-        let programs = Path::new(program.get_program()).parent().expect("a folder");
         let mut shell = Command::new("sh");
         shell.args(["-c", line]).current_dir(self.folder).env_clear().env("HOME", self.folder);
-        shell.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").expect("a path")));
+        shell.env("PATH", format!("{}:{}", programs::directory().display(), std::env::var("PATH").expect("a path")));
         let variables = ["KAFKA_SCHEMA_REGISTRY_URL", "KAFKA_CONNECT_URL", "KSQL_URL"];
         shell.envs(variables.into_iter().zip(SERVICES.map(|name| &self.urls[name])));
         let output = shell.env("KAFKA_BOOTSTRAP_SERVERS", &self.urls["ottla"]).output().expect("it runs");
@@ -85,10 +82,12 @@ impl Node<'_> {
         while let Some(line) = lines.next() {
             let expected: String = std::iter::from_fn(|| lines.next_if(|line| !line.starts_with(['$', '>']))).collect();
             let (mark, rest) = line.trim_end().split_once(' ').expect("a mark");
-            let deadline = Instant::now() + PATIENCE;
-            while let Err(found) = if mark.starts_with('$') { self.run(rest, &expected) } else { self.ask(rest, &expected) } {
-                assert!(mark.ends_with('?') && Instant::now() < deadline, "{line}a6ca858b answered:\n{expected}\nand now:\n{found}");
-                std::thread::sleep(Duration::from_millis(100));
+            let answer = || if mark.starts_with('$') { self.run(rest, &expected) } else { self.ask(rest, &expected) };
+            let difference = |found| format!("{line}a6ca858b answered:\n{expected}\nand now:\n{found}");
+            if mark.ends_with('?') {
+                wait_until(std::fmt::from_fn(|f| f.write_str(&difference(answer().err().unwrap_or_default()))), || answer().is_ok());
+            } else if let Err(found) = answer() {
+                panic!("{}", difference(found));
             }
         }
     }

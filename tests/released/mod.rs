@@ -11,40 +11,47 @@
 //! more. `--secure` renews the node's certificate at each start, and clients use only the stored
 //! certificate of the authority, whose dates TLS does not check because it is the anchor of trust.
 //!
-//! The files of a6ca858b are those of the services, and `released_services.rs` opens them.
+//! The files of a6ca858b are those of the services, and `services.rs` opens them.
+//!
+//! `cargo test` runs this module as a part of `it`. The release check builds it as the package
+//! beside it, and runs it on the packaged programs.
+
+mod copy_files;
+mod release_14e39628;
+mod services;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::broker::{Broker, command};
+use test_support::call::call;
+use test_support::files::{copy_dir, data_dir};
 
-use crate::broker::{Broker, command, copy_dir, data_dir};
-use crate::tools::call;
-
-#[path = "../released/3fbdede/program.rs"]
+#[path = "3fbdede/program.rs"]
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
 mod release_3fbdede;
-#[path = "../released/a6ca858b/program.rs"]
+#[path = "a6ca858b/program.rs"]
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
 mod release_a6ca858b;
-#[path = "../released/b98e06e/program.rs"]
+#[path = "b98e06e/program.rs"]
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
 mod release_b98e06e;
 
-pub(crate) fn stored(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(path)
+fn stored(path: &str) -> PathBuf {
+    test_support::files::repository().join("tests/released").join(path)
 }
 
 /// Returns a copy of a stored directory, which lasts as long as the first value.
-pub(crate) fn copy_of(path: &str) -> (TempDir, PathBuf) {
+fn copy_of(path: &str) -> (TempDir, PathBuf) {
     let (temporary, directory) = data_dir();
     copy_dir(&stored(path), &directory);
     (temporary, directory)
 }
 
 /// Each stored directory is opened twice: as its release left it, and as this one leaves it.
-pub(crate) const OPENINGS: usize = 2;
+const OPENINGS: usize = 2;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_3fbdede_opens_whole() {

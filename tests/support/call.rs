@@ -1,0 +1,87 @@
+//! A tool's command line as a user types it, and what the tool prints.
+
+use std::path::Path;
+use std::process::Stdio;
+
+use tokio::process::Command;
+
+use crate::process::default_signals;
+use crate::programs;
+
+/// A call of a program, in an environment that says nothing about Kafka.
+pub struct Call {
+    pub command: Command,
+    pub line: String,
+}
+
+/// A call as it would be typed: the program's name and its arguments, blanks between them.
+pub fn call(line: &str) -> Call {
+    let mut words = line.split(' ');
+    let mut command = Command::from(programs::program(words.next().expect("a program")));
+    command.args(words);
+    Call { command, line: line.to_owned() }
+}
+
+pub fn copy_variables(from: &std::process::Command, to: &mut Command) {
+    for (name, value) in from.get_envs() {
+        match value {
+            Some(value) => to.env(name, value),
+            None => to.env_remove(name),
+        };
+    }
+}
+
+impl Call {
+    pub fn argument(mut self, argument: &str) -> Call {
+        self.command.arg(argument);
+        self.line.push_str(&format!(" '{argument}'"));
+        self
+    }
+
+    pub fn variable(mut self, name: &str, value: &str) -> Call {
+        self.command.env(name, value);
+        self.line.insert_str(0, &format!("{name}={value} "));
+        self
+    }
+
+    /// What the program reads on standard input, instead of nothing.
+    pub fn input(mut self, input: &[u8]) -> Call {
+        self.command.stdin(programs::input(input));
+        self
+    }
+
+    /// Returns the command, for a test that sends it a signal which the tests may have inherited as
+    /// ignored. It has the arguments and the variables of this call.
+    pub fn with_default_signals(&self) -> Command {
+        let (wanted, mut command) = (self.command.as_std(), Command::new("env"));
+        command.args(default_signals()).arg(wanted.get_program()).args(wanted.get_args()).stdin(Stdio::null());
+        copy_variables(wanted, &mut command);
+        command
+    }
+
+    /// Runs in this directory.
+    pub fn within(mut self, directory: &Path) -> Call {
+        self.command.current_dir(directory);
+        self
+    }
+
+    /// Runs to the end.
+    pub async fn output(&mut self) -> std::process::Output {
+        self.command.output().await.expect("starts")
+    }
+
+    /// Runs to the end: the command line, standard output, standard error with `! ` before each line, and the exit code if it is not 0.
+    pub async fn transcript(mut self) -> String {
+        let output = self.output().await;
+        let mut text = format!("$ {}\n{}", self.line, String::from_utf8_lossy(&output.stdout));
+        // `recognition` tests the exception at the end of an error.
+        for line in String::from_utf8_lossy(&output.stderr).lines().filter(|line| !line.starts_with("Caused by: ")) {
+            let end = [" (org.apache.kafka.", " (java."].iter().find_map(|start| line.find(start)).unwrap_or(line.len());
+            text.push_str(&format!("! {}\n", &line[..end]));
+        }
+        if let Some(code) = output.status.code().filter(|code| *code != 0) {
+            text.push_str(&format!("exit code {code}\n"));
+        }
+        text
+    }
+}

@@ -1,0 +1,75 @@
+//! Finds the built programs, and runs them apart from the user's environment.
+
+use std::env;
+use std::io::{Seek, Write};
+use std::path::PathBuf;
+use std::process::{Command, Output, Stdio};
+
+/// Returns the directory of the programs under test. `OTTLA_BIN_DIR` names another one, such as an
+/// unpacked release.
+pub fn directory() -> PathBuf {
+    if let Some(directory) = env::var_os("OTTLA_BIN_DIR") {
+        return directory.into();
+    }
+    // Older versions of cargo do not set this variable. Their test programs are in `deps`, which is
+    // beside `ottla`.
+    let sibling = env::var_os("CARGO_BIN_EXE_ottla").map(PathBuf::from);
+    let sibling = sibling.or_else(|| Some(env::current_exe().ok()?.parent()?.to_owned()));
+    sibling.as_ref().and_then(|path| path.parent()).expect("the directory of the programs").to_owned()
+}
+
+/// Returns the path of a program, such as `ottla` or `kafka-topics`.
+pub fn path(name: &str) -> PathBuf {
+    let path = directory().join(name);
+    assert!(path.exists(), "{} is not built", path.display());
+    path
+}
+
+/// Returns a command without input, and without the profiles, credentials and settings of the user
+/// who runs the tests.
+pub fn program(name: &str) -> Command {
+    crate::watchdog::watch();
+    let mut command = Command::new(path(name));
+    command.stdin(Stdio::null()).env("XDG_CONFIG_HOME", "/nonexistent");
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        let is_setting = ["AWS_", "OAUTH_", "KAFKA_", "CLICOLOR", "NO_COLOR"].iter().any(|prefix| text.starts_with(prefix));
+        if is_setting || text.to_uppercase().ends_with("_PROXY") {
+            command.env_remove(&name);
+        }
+    }
+    command
+}
+
+/// Returns `ottla` with these arguments.
+pub fn ottla(arguments: &[&str]) -> Command {
+    let mut command = program("ottla");
+    command.args(arguments);
+    command
+}
+
+/// Runs a program to its end.
+pub fn run(name: &str, arguments: &[&str]) -> Output {
+    program(name).args(arguments).output().expect("it runs")
+}
+
+/// Runs a program that must succeed, and returns its standard output.
+#[track_caller]
+pub fn tool(name: &str, arguments: &[&str]) -> String {
+    output_of(program(name).args(arguments))
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+#[track_caller]
+pub fn output_of(command: &mut Command) -> String {
+    let output = command.output().expect("it runs");
+    assert!(output.status.success(), "{:?}: {output:?}", command.get_args());
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Returns a standard input with this content.
+pub fn input(content: &[u8]) -> Stdio {
+    let mut file = tempfile::tempfile().expect("a temporary file");
+    file.write_all(content).and_then(|()| file.rewind()).expect("room for the input");
+    file.into()
+}

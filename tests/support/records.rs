@@ -1,0 +1,39 @@
+//! Builds record batches, and reads the records of a fetch response.
+
+use bytes::Bytes;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, Batches};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::records::Records;
+
+/// One batch of records with these values.
+pub fn batch(values: &[&str]) -> Bytes {
+    batch_of(BatchBuilder::new(Compression::None), values)
+}
+
+pub fn batch_of(mut builder: BatchBuilder, values: &[&str]) -> Bytes {
+    for value in values {
+        builder.append(1_700_000_000_000, None, Some(value.as_bytes()), &[]).expect("a small record");
+    }
+    builder.finish().expect("a batch")
+}
+
+/// The offsets and values of all records in fetched data. The last batch may be cut short by a limit, as in Kafka.
+pub fn values(data: &PartitionData) -> Vec<(i64, String)> {
+    let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+    let mut all = Vec::new();
+    for batch in Batches::new(&bytes) {
+        let batch = match batch {
+            Err(BatchError::Truncated { .. }) => break,
+            batch => batch.expect("a whole batch"),
+        };
+        batch.verify_crc().expect("an intact batch");
+        for record in batch.records() {
+            let record = record.expect("a record");
+            if record.offset >= 0 {
+                all.push((record.offset, String::from_utf8(record.value.unwrap_or_default().to_vec()).expect("text")));
+            }
+        }
+    }
+    all
+}
