@@ -1,6 +1,6 @@
 //! Finds the commit that `ottla --version` prints, and passes it on as `OTTLA_COMMIT`. The variable
 //! is empty if the source does not say where it comes from. `tests/packaging/test_commit.py` tries
-//! each kind of source.
+//! each kind of source. The script also chooses how the debug program is linked.
 
 use std::path::Path;
 use std::process::Command;
@@ -40,8 +40,20 @@ fn commit() -> Option<String> {
     git(&["rev-parse", "--verify", "--quiet", "HEAD"])
 }
 
+/// Links the debug program at a fixed address. Otherwise the loader applies 850,000 relocations at
+/// every start, and the tests start it thousands of times. Optimized programs stay
+/// position-independent, which ASLR needs.
+fn link_debug_program_without_pie() {
+    let variable = |name: &str| std::env::var(name).unwrap_or_default();
+    let is_static = variable("CARGO_CFG_TARGET_FEATURE").contains("crt-static");
+    if variable("PROFILE") == "debug" && variable("TARGET").ends_with("-linux-gnu") && !is_static {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
+}
+
 fn main() {
     // Without any such line, a change of any file would compile the package again.
     println!("cargo::rerun-if-changed=build.rs");
+    link_debug_program_without_pie();
     println!("cargo::rustc-env=OTTLA_COMMIT={:.12}", commit().unwrap_or_default());
 }
