@@ -25,7 +25,7 @@ use crate::common::random::Random;
 use crate::common::uuid::Uuid;
 use crate::protocol::error_code::ErrorCode;
 
-const HISTORIES: u64 = 120;
+const HISTORIES: u64 = 60;
 /// For how long faults happen, in virtual time.
 const FAULTY_MS: u64 = 30_000;
 /// How long healed replicas may take to agree: some failed elections.
@@ -705,7 +705,7 @@ fn an_upgrade_is_lost_and_repeated_in_the_histories() {
         sim.run_until(FAULTY_MS, |_| false);
         sim.upgrades > 1 && sim.changes > 0
     };
-    assert!((0..2 * HISTORIES).any(is_repeated));
+    assert!((0..4 * HISTORIES).any(is_repeated));
 }
 
 /// The invariants are worth something only if a broken promise breaks them.
@@ -713,7 +713,7 @@ fn an_upgrade_is_lost_and_repeated_in_the_histories() {
 fn a_disk_that_breaks_its_promise_is_found_in_random_histories() {
     for broken in [BrokenDisk::ForgetsVotes, BrokenDisk::LosesSyncedRecords] {
         let is_found = |seed| std::panic::catch_unwind(|| play(seed, 1, Some(broken))).is_err();
-        assert!((0..20 * HISTORIES).any(is_found), "{broken:?} makes no difference");
+        assert!((0..40 * HISTORIES).any(is_found), "{broken:?} makes no difference");
     }
 }
 

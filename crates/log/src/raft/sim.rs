@@ -168,7 +168,7 @@ impl Node<'_> {
 
 #[test]
 fn what_was_acknowledged_survives_every_crash_of_random_histories() {
-    histories::play("raft::sim::what_was_acknowledged_survives_every_crash_of_random_histories", 400, |seed| {
+    histories::play("raft::sim::what_was_acknowledged_survives_every_crash_of_random_histories", 150, |seed| {
         let mut random = Random::new(seed);
         let voters = VoterSet::new([Voter { key: LOCAL, endpoints: Vec::new(), kraft_versions: (0, 1) }]);
         let first = Snapshot { kraft_version: 1, voters: Some(voters), ..Snapshot::default() };

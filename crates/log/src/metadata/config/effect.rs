@@ -176,14 +176,15 @@ mod tests {
         }
         files.retain(|(path, _)| !DEFINING.iter().any(|defining| path.ends_with(defining)));
         let code: String = files.iter().map(|(_, text)| text.as_str()).collect();
-        let is_quoted = |text: &str| code.contains(&format!("\"{text}\""));
+        let quoted: std::collections::HashSet<&str> = code.split('"').collect();
+        let is_quoted = |text: &str| quoted.contains(text);
         let made_of_parts = made_of_parts(&code);
         let is_read = |name: &str| {
             let is_made = |parts: &Regex| {
                 parts.captures(name).is_some_and(|found| found.iter().skip(1).flatten().all(|part| is_quoted(part.as_str())))
             };
-            let field = Regex::new(&format!(r"(config|config\(\)|current)\s*\.{}\b", name.replace('.', "_"))).expect("a pattern");
-            is_quoted(name) || made_of_parts.iter().any(is_made) || field.is_match(&code)
+            let field = || Regex::new(&format!(r"(?-u)(config|config\(\)|current)\s*\.{}\b", name.replace('.', "_"))).expect("a pattern");
+            is_quoted(name) || made_of_parts.iter().any(is_made) || field().is_match(&code)
         };
         // The broker configs that supply a topic config's default, in any unit, are read together
         // with it, and the old name of node.id together with node.id.

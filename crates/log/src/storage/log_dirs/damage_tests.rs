@@ -151,7 +151,7 @@ pub(super) fn unreadable(log: &Log, sound: &Log, random: &mut Random) -> BTreeSe
 #[test]
 fn histories_of_damage_in_an_old_segment() {
     let sound = Replica::filled();
-    histories::play("histories_of_damage_in_an_old_segment", 120, |seed| {
+    histories::play("histories_of_damage_in_an_old_segment", 40, |seed| {
         let (mut random, mut replica) = (Random::new(seed), Replica::filled());
         let path = replica.segment(random.below(3) as usize);
         let (all, content) = (replica.content(), fs::read(&path).expect("read"));

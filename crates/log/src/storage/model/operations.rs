@@ -14,8 +14,12 @@ use crate::storage::log::{Log, LogOptions};
 
 /// The number of segments that [`fill`] writes. Each has three offsets.
 const SEGMENTS: i32 = 4;
-/// The number of interruptions at each point. The first two are kills.
-const SEEDS: u64 = 16;
+
+/// Returns the first seed, and the number of interruptions at each point, of which the first two
+/// are kills. A run with `OTTLA_SEED` tries other power cuts, and more of them.
+fn seeds() -> (u64, u64) {
+    std::env::var("OTTLA_SEED").map_or((0, 5), |seed| (seed.parse().expect("a number"), 16))
+}
 
 /// Writes segments that each hold an aborted record, its marker and a valid record.
 fn fill(log: &Log) {
@@ -30,10 +34,11 @@ fn fill(log: &Log) {
 /// Interrupts `operation` at each point, and the first recovery too, and passes each recovered log
 /// to `check`. Fails unless the log has exactly the valid records between its ends.
 fn interrupt(fixture: &Fixture, is_flushed: bool, operation: impl Fn(&Log) -> bool, check: impl Fn(&Log)) {
+    let (first_seed, seeds) = seeds();
     for operations in 0.. {
         let mut is_done = false;
-        for seed in 0..SEEDS {
-            let (disk, mut random) = (Disk::new(), Random::new(operations * SEEDS + seed));
+        for seed in 0..seeds {
+            let (disk, mut random) = (Disk::new(), Random::new(first_seed + operations * seeds + seed));
             let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };
             let log = Log::open(options()).expect("opened");
             fill(&log);

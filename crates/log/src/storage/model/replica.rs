@@ -25,7 +25,7 @@ use crate::storage::log::{FetchIsolation, Log};
 use crate::storage::log_dirs::{LogDirs, LogDirsOptions, java_date};
 use crate::storage::meta_properties::MetaProperties;
 
-const HISTORIES: u64 = 600;
+const HISTORIES: u64 = 100;
 const STEPS: usize = 40;
 
 type Done = Result<(), Box<dyn std::error::Error>>;

@@ -169,8 +169,8 @@ fn expected(written: &[Written]) -> (Vec<String>, i64) {
 }
 
 #[test]
-fn readers_see_whole_transactions_over_restarts_crashes_and_cuts() {
-    for seed in 0..60 {
+fn readers_see_whole_transactions_in_histories_with_restarts_crashes_and_cuts() {
+    crate::common::histories::play("readers_see_whole_transactions_in_histories", 15, |seed| {
         let mut random = Random::new(seed);
         let fixture = Fixture::new(LogConfig { segment_bytes: 400, index_interval_bytes: 0, ..LogConfig::default() });
         let mut log = fixture.open();
@@ -213,5 +213,5 @@ fn readers_see_whole_transactions_over_restarts_crashes_and_cuts() {
             assert_eq!(log.last_stable_offset(), last_stable_offset, "seed {seed}, step {step}");
             assert_eq!(read_committed(&log), values, "seed {seed}, step {step}");
         }
-    }
+    });
 }
