@@ -2,8 +2,10 @@
 
 use std::collections::VecDeque;
 use std::mem::{replace, take};
+use std::ops::Range;
 
 use memchr::memmem;
+use unicode_segmentation::UnicodeSegmentation;
 use unicode_width::UnicodeWidthStr;
 
 use super::Typed;
@@ -12,6 +14,9 @@ use crate::output::{Cut, cut};
 use crate::terminal::printable;
 
 const HISTORY_LINES: usize = 100;
+const UNDO_STEPS: usize = 100;
+/// The bytes beside the cursor in which the end of a character is searched.
+const CHARACTER_BYTES: usize = 1024;
 
 /// A key that the editor cannot handle by itself.
 #[derive(Debug, PartialEq, Eq)]
@@ -49,6 +54,10 @@ pub(super) struct Editor {
     history: VecDeque<Vec<u8>>,
     /// The index of the recalled line, and the text that was typed before.
     recalled: Option<(usize, Vec<u8>)>,
+    /// The text of the search that is in progress.
+    search: Option<Vec<u8>>,
+    /// The newest edit last: the range that it wrote, and the text that was there before.
+    edits: VecDeque<(Range<usize>, Vec<u8>)>,
 }
 
 impl Editor {
@@ -78,6 +87,9 @@ impl Editor {
 
     fn press(&mut self, key: Key<'_>, first_byte: u8) -> Option<Event> {
         let previous = take(&mut self.previous);
+        if self.search.take().is_some_and(|query| self.continue_search(query, key)) {
+            return None;
+        }
         match key {
             Key::Text(text) => self.insert(text),
             Key::Enter if first_byte == b'\n' && previous == Previous::CarriageReturn => {}
@@ -90,8 +102,10 @@ impl Editor {
             Key::Move(motion) => self.cursor = self.target(motion),
             Key::Delete(motion) => self.delete(motion),
             Key::Yank => self.insert(&self.deleted.clone()),
-            Key::Older => self.recall_older(false),
-            Key::Search => self.recall_older(true),
+            Key::Transpose => self.transpose(),
+            Key::Undo => self.undo(),
+            Key::Older => self.recall(self.next_older(), b""),
+            Key::Search => self.search = Some(Vec::new()),
             Key::Newer => self.recall_newer(),
             Key::EndOfInput if self.line.is_empty() => return Some(Event::Typed(Typed::End)),
             Key::EndOfInput if self.cursor < self.line.len() || previous == Previous::Deletion => {
@@ -107,7 +121,7 @@ impl Editor {
             Key::Interrupt => return Some(Event::Typed(Typed::Interrupted)),
             Key::ClearScreen => return Some(Event::ClearScreen),
             Key::Suspend => return Some(Event::Suspend),
-            Key::Unknown => {}
+            Key::Cancel | Key::Unknown => {}
         }
         None
     }
@@ -117,25 +131,70 @@ impl Editor {
             self.is_too_long = true;
             return;
         }
-        self.line.splice(self.cursor..self.cursor, text.iter().copied());
-        self.cursor += text.len();
+        self.edit(self.cursor..self.cursor, text);
+    }
+
+    /// Replaces a part of the line, and puts the cursor behind it. Returns the text that was there.
+    fn edit(&mut self, range: Range<usize>, text: &[u8]) -> Vec<u8> {
+        let written = range.start..range.start + text.len();
+        let old: Vec<u8> = self.line.splice(range, text.iter().copied()).collect();
+        self.cursor = written.end;
+        match self.edits.back_mut() {
+            _ if old.is_empty() && text.is_empty() => {}
+            // Text that is typed in one run is undone in one step.
+            Some((last, replaced)) if replaced.is_empty() && old.is_empty() && last.end == written.start => last.end = written.end,
+            _ => {
+                self.edits.drain(..self.edits.len().saturating_sub(UNDO_STEPS - 1));
+                self.edits.push_back((written, old.clone()));
+            }
+        }
+        old
+    }
+
+    fn undo(&mut self) {
+        let Some((written, old)) = self.edits.pop_back() else { return };
+        self.cursor = written.start + old.len();
+        self.line.splice(written, old);
+    }
+
+    fn transpose(&mut self) {
+        let middle = if self.cursor == self.line.len() { self.character_before(self.cursor) } else { self.cursor };
+        let (start, end) = (self.character_before(middle), self.character_after(middle));
+        if start < middle {
+            self.edit(start..end, &[&self.line[middle..end], &self.line[start..middle]].concat());
+        }
+    }
+
+    /// Returns the start of the character that ends at `position`. An emoji or a letter with its
+    /// accents is one character, and so is each byte that is not UTF-8.
+    fn character_before(&self, position: usize) -> usize {
+        let text = self.line[position.saturating_sub(CHARACTER_BYTES)..position].utf8_chunks().last();
+        let character = text.filter(|text| text.invalid().is_empty()).and_then(|text| text.valid().graphemes(true).next_back());
+        position.saturating_sub(character.map_or(1, str::len))
+    }
+
+    /// Returns the end of the character that starts at `position`.
+    fn character_after(&self, position: usize) -> usize {
+        let text = self.line[position..self.line.len().min(position + CHARACTER_BYTES)].utf8_chunks().next();
+        position + text.map_or(0, |text| text.valid().graphemes(true).next().map_or(1, str::len))
     }
 
     fn delete(&mut self, motion: Motion) {
         let target = self.target(motion);
         let (start, end) = (target.min(self.cursor), target.max(self.cursor));
-        let deleted: Vec<u8> = self.line.drain(start..end).collect();
+        let deleted = self.edit(start..end, b"");
         if !matches!(motion, Motion::Left | Motion::Right) {
             self.deleted = deleted;
         }
-        self.cursor = start;
-        self.is_too_long &= !self.line.is_empty();
+        if self.line.is_empty() && take(&mut self.is_too_long) {
+            // Undoing the deletion would bring back a line that has lost text.
+            self.edits.clear();
+        }
     }
 
     /// Returns the position to which a motion leads.
     fn target(&self, motion: Motion) -> usize {
         let (before, after) = self.line.split_at(self.cursor);
-        let starts_character = |byte: &u8| !(0x80..0xc0).contains(byte);
         let is_in_word = |byte: &u8| match motion {
             Motion::FieldLeft => !byte.is_ascii_whitespace(),
             _ => byte.is_ascii_alphanumeric() || !byte.is_ascii(),
@@ -143,8 +202,8 @@ impl Editor {
         match motion {
             Motion::Start => 0,
             Motion::End => self.line.len(),
-            Motion::Left => before.iter().rposition(starts_character).unwrap_or(0),
-            Motion::Right => self.line.len() - after.iter().skip(1).skip_while(|byte| !starts_character(byte)).count(),
+            Motion::Left => self.character_before(self.cursor),
+            Motion::Right => self.character_after(self.cursor),
             Motion::WordLeft | Motion::FieldLeft => {
                 before.iter().rev().skip_while(|byte| !is_in_word(byte)).skip_while(|byte| is_in_word(byte)).count()
             }
@@ -168,9 +227,35 @@ impl Editor {
         Typed::Line(line)
     }
 
-    fn recall_older(&mut self, is_search: bool) {
-        let (start, typed) = self.recalled.as_ref().map_or((0, &self.line), |(index, typed)| (index + 1, typed));
-        let found = (start..self.history.len()).find(|index| !is_search || memmem::find(&self.history[*index], typed).is_some());
+    /// Handles a key during a search. Returns false if the key accepts the match, and then has its
+    /// usual meaning.
+    fn continue_search(&mut self, mut query: Vec<u8>, key: Key<'_>) -> bool {
+        let mut start = self.next_older().saturating_sub(1);
+        match key {
+            Key::Text(text) => query.extend(text.iter().take(self.max_length.saturating_sub(query.len()))),
+            Key::Delete(Motion::Left) => query.truncate(query.iter().rposition(|byte| !(0x80..0xc0).contains(byte)).unwrap_or(0)),
+            Key::Search => start = self.next_older(),
+            Key::Cancel => {
+                if let Some((_, typed)) = self.recalled.take() {
+                    self.replace_line(typed);
+                }
+                return true;
+            }
+            _ => return false,
+        }
+        self.recall(start, &query);
+        self.search = Some(query);
+        true
+    }
+
+    /// Returns the index of the newest line that is older than the one shown.
+    fn next_older(&self) -> usize {
+        self.recalled.as_ref().map_or(0, |(index, _)| index + 1)
+    }
+
+    /// Shows the first line from `start` on that contains `text`.
+    fn recall(&mut self, start: usize, text: &[u8]) {
+        let found = (start..self.history.len()).find(|index| memmem::find(&self.history[*index], text).is_some());
         // A line that has lost text must not come back as if it were whole.
         let Some(index) = found.filter(|_| !self.is_too_long) else { return };
         let shown = self.replace_line(self.history[index].clone());
@@ -189,13 +274,18 @@ impl Editor {
 
     fn replace_line(&mut self, line: Vec<u8>) -> Vec<u8> {
         (self.cursor, self.is_too_long) = (line.len(), false);
+        self.edits.clear();
         replace(&mut self.line, line)
     }
 
-    /// Returns the text before and after the cursor, cut to `columns` in all. The cost does not
-    /// depend on the length of the line.
+    /// Returns the text before and after the cursor, cut to `columns` in all. Except in a search,
+    /// the cost does not depend on the length of the line.
     pub(super) fn visible(&self, columns: usize) -> (String, String) {
-        let (before, after) = self.line.split_at(self.cursor);
+        let searching = self.search.as_ref().map(|query| {
+            let label = if memmem::find(&self.line, query).is_some() { "(search: " } else { "(not found: " };
+            ([label.as_bytes(), query.as_slice()].concat(), [b") ".as_slice(), &self.line].concat())
+        });
+        let (before, after) = searching.as_ref().map_or(self.line.split_at(self.cursor), |(before, after)| (&before[..], &after[..]));
         // A character has at most four bytes, so this fills the row.
         let bytes = 4 * (columns + 2);
         let before = displayed(&before[before.len().saturating_sub(bytes)..]);
@@ -259,6 +349,9 @@ mod tests {
             ("one two six\x1bb\x1b[1;5D\x1bd\x1bf!\r", "one  six!"),
             ("a.b\x1b\x7fcd\x02\x0b\r", "a.c"),
             ("ab\x02\x15\x05\x16\x03\r", "b\x03"),
+            ("a👍🏽\x7f❤️\x7f🇩🇪\x7fe\u{301}\x02\x06\x7f\r", "a"),
+            ("aéb\x14\x01\x14\x06\x14\r", "baé"),
+            ("one two\x17six\x1f\x1f!\r", "one two!"),
             ("a\x1b[15~\x1bx\x1b[\r", "ax"),
         ] {
             assert_eq!(lines(keys), [line], "{keys:?}");
@@ -269,13 +362,26 @@ mod tests {
     fn earlier_lines_can_be_recalled() {
         assert_eq!(lines("a\rb\r\x1b[A\x1b[A\x1b[A!\r")[2], "a!");
         assert_eq!(lines("a\rb\rnew\x10\x10\x0e\x0e\x0e\r")[2], "new");
-        assert_eq!(lines("ax\rb\rxc\rd\rx\x12\x12\r")[4], "ax");
+    }
+
+    #[test]
+    fn ctrl_r_searches_the_history_incrementally() {
+        for (keys, line) in [
+            ("\x12hel\r", "help"),
+            ("\x12hel\x12\r", "hello"),
+            ("\x12hell\r", "hello"),
+            ("\x12z\x7fhel\x05!\r", "help!"),
+            ("new\x12hel\x07\r", "new"),
+        ] {
+            assert_eq!(lines(&format!("hello\rhelp\rsecond\r{keys}"))[3..], [line], "{keys:?}");
+        }
     }
 
     #[test]
     fn no_part_of_a_line_that_is_too_long_is_sent() {
         let long = "x".repeat(21);
         assert_eq!(lines(&format!("a\r{long}\x10\x0e\r{long}\x15b\r")), ["a", "<TooLong>", "b"]);
+        assert_eq!(lines(&format!("{long}\x15\x1fb\r")), ["b"]);
     }
 
     #[test]

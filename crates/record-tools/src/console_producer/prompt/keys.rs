@@ -31,8 +31,13 @@ pub(super) enum Key<'a> {
     Yank,
     Older,
     Newer,
-    /// Recalls an older line that contains the typed text.
+    /// Starts an incremental search of the history, or goes to the next older match.
     Search,
+    /// Cancels the search.
+    Cancel,
+    /// Swaps the two characters around the cursor.
+    Transpose,
+    Undo,
     ClearScreen,
     EndOfInput,
     Interrupt,
@@ -57,6 +62,7 @@ pub(super) fn decode(input: &[u8]) -> Option<(Key<'_>, usize)> {
             b'D' => Key::EndOfInput,
             b'E' => Key::Move(Motion::End),
             b'F' => Key::Move(Motion::Right),
+            b'G' => Key::Cancel,
             b'H' => Key::Delete(Motion::Left),
             b'J' | b'M' => Key::Enter,
             b'K' => Key::Delete(Motion::End),
@@ -64,11 +70,13 @@ pub(super) fn decode(input: &[u8]) -> Option<(Key<'_>, usize)> {
             b'N' => Key::Newer,
             b'P' => Key::Older,
             b'R' => Key::Search,
+            b'T' => Key::Transpose,
             b'U' => Key::Delete(Motion::Start),
             b'V' => return Some((Key::Text(input.get(1..2)?), 2)),
             b'W' => Key::Delete(Motion::FieldLeft),
             b'Y' => Key::Yank,
             b'Z' => Key::Suspend,
+            b'_' => Key::Undo,
             _ => Key::Unknown,
         },
     };
