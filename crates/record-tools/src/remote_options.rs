@@ -41,6 +41,8 @@ impl Remote {
         if properties.keys().any(|name| name.starts_with("rsm.config.")) {
             properties.retain(|name, _| ["rsm.config.", "config.providers", "remote.log."].iter().any(|start| name.starts_with(*start)));
         }
+        // A restore reads the retention settings from the same file. They are not the store's.
+        properties.retain(|name, _| !name.starts_with("log.") && !name.starts_with("offsets."));
         config_providers::resolve(&mut properties)?;
         properties.retain(|name, _| !name.starts_with("config.providers"));
         Ok(Remote { url: url.to_owned(), properties })

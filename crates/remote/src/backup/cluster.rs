@@ -13,10 +13,12 @@ use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::format::stored;
 use super::logs;
-use super::retention::Configs;
 use super::store::{BackupError, Result, Store, current, failed, last_number, next_number};
 use crate::RemoteError;
 use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
+
+/// Names and values of broker configs. The value of one that is absent is unknown.
+pub type Configs = Vec<(String, String)>;
 
 /// Stands for the restore among the brokers that have stored positions.
 pub(super) const NO_BROKER: i32 = -1;

@@ -22,13 +22,14 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
 use super::cluster::{
-    self, Backup, Metadata, NO_BROKER, Position, Positions, brokers_of, config_record, is_bookkeeping, target_replicas, topic_configs,
+    self, Backup, Configs, Metadata, NO_BROKER, Position, Positions, brokers_of, config_record, is_bookkeeping, target_replicas,
+    topic_configs,
 };
 use super::format::stored;
 use super::groups;
 use super::logs::Index;
 use super::partition::{self, Reading, RestoredPartition, Wanted};
-use super::retention::{self, Configs, Retention};
+use super::retention::{self, Retention};
 use super::sources::{self, Connector};
 use super::store::{Result, Store, current, failed, last_number, side_by_side};
 use super::torn::{self, Torn};

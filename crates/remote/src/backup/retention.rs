@@ -12,13 +12,11 @@ use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
 
-use super::cluster::{Backup, NO_BROKER, brokers_of, config_record, topic_configs};
+use super::cluster::{Backup, Configs, NO_BROKER, brokers_of, config_record, topic_configs};
 use super::format::stored;
 use super::partition::RestoredPartition;
 
 type Properties = BTreeMap<String, String>;
-/// Names and values of broker configs. The value of one that is absent is unknown.
-pub type Configs = Vec<(String, String)>;
 
 const RETENTION_MS: &str = "log.retention.ms";
 const RETENTION_BYTES: &str = "log.retention.bytes";
@@ -178,7 +176,8 @@ pub(super) fn restore(
             continue;
         }
         let (default, pair) = (setting.in_properties(&Properties::new()), (name.to_owned(), old.clone()));
-        // A lower limit is left out, because it would expire an old backup's records before the user can react.
+        // A lower limit is left out, because it would expire an old backup's records before the user
+        // can react.
         let is_needed = setting.deletes_more(&default, &old) || (matches!(setting.kind, Kind::Policy | Kind::LocalLimit) && old != default);
         if is_protection || (is_needed && !has_properties && setting.is_dynamic()) {
             records.push(config_record(&ConfigResource::broker_default(), name, &old));
@@ -266,16 +265,17 @@ impl Notes {
         }
         if !protected.is_empty() {
             warnings.push(format!(
-                "to keep the restored records, all brokers get the dynamic configs {}, so their disks can fill up. Once their properties \
-                 have the retention that you want, apply it with: {}",
+                "to keep the restored records, all brokers get the dynamic configs {}, so their disks can fill up. First set \
+                 the retention that you want in their properties and restart them, because the default deletes records after 7 days. \
+                 Then apply it with: {}",
                 listed(&protected),
                 removal(&protected)
             ));
         }
         if !restored.is_empty() {
             warnings.push(format!(
-                "all brokers get the old retention settings {} as dynamic configs, which override their properties. Once those have the \
-                 settings too, you can run: {}",
+                "all brokers get the old retention settings {} as dynamic configs, which override their properties. Removing them \
+                 deletes older records, unless the properties have the settings too. Only then you can run: {}",
                 listed(&restored),
                 removal(&restored)
             ));
