@@ -92,7 +92,7 @@ const OTHER_CLUSTERS: [&str; 3] = ["KAFKA_PROFILE", "KAFKA_SCHEMA_REGISTRY_URL",
 
 const CONSOLE: &str = "The web console shows the same topics, records and group. Open this link:";
 const ENDED: &str = "That was the tour. Its broker has ended and removed its data. To go on:";
-const INSTALL: &str = "  cargo install --locked --path .
+const INSTALL: &str = "  cargo build && export PATH=\"$PWD/target/debug:$PATH\"
                             put ottla and Kafka's tools on your PATH";
 const GO_ON: &str = "  ottla serve --with all    run a broker on localhost:9092, where the commands
                             above find it, with the web console, the Schema
