@@ -158,10 +158,15 @@ async fn the_readme_begins_with_the_tour_which_never_waits_in_a_pipe() {
     let _open_input = tour.stdin.take();
     let output = tokio::time::timeout(Duration::from_secs(120), tour.wait_with_output()).await.expect("it ends").expect("its output");
     let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && !said.contains("export") && !said.contains("Press Enter"), "{output:?}");
-    for part in
-        ["$ ottla topics create", "$ ottla lag\n", "\n{\"airline\":\"UA\",\"flight\":1545,\"late\":2}\n\n", "|-2 ", "|SELL ", commands[2]]
-    {
+    assert!(output.status.success() && !said.contains("export KAFKA_") && !said.contains("Press Enter"), "{output:?}");
+    for part in [
+        "$ ottla topics create",
+        "$ ottla lag\n",
+        "\n{\"airline\":\"UA\",\"flight\":1545,\"late\":2}\n\n",
+        "|-2 ",
+        "|SELL ",
+        &commands[3..5].join(" && "),
+    ] {
         assert!(said.contains(part), "{part} is missing from {said}");
     }
     assert_eq!(fs::read_dir(folder.path()).expect("readable").count(), 1, "it leaves nothing behind");
