@@ -14,6 +14,7 @@ shared = { path = "shared", features = ["for-tests"] }
 [workspace]
 members = [".ci/examples", ".ci/simulator", "tests/released"]
 """
+LEVELS = {"load": "3", "floor": "3", "authorizer": "0"}
 
 
 class Compile(Scratch):
@@ -27,7 +28,9 @@ class Compile(Scratch):
         self.package("shared", "shared", "[features]\nfor-tests = []")
         self.write("shared/src/lib.rs", 'pub const FOR_TESTS: bool = cfg!(feature = "for-tests");')
         self.package(".ci/examples", "ottla-examples", '[dependencies]\nottla = { path = "../..", features = ["mongodb"] }')
-        self.write(".ci/examples/src/bin/load.rs", "fn main() {}")
+        self.write(".ci/examples/build.rs", 'fn main() { println!("cargo::rustc-env=LEVEL={}", std::env::var("OPT_LEVEL").unwrap()) }')
+        for name in LEVELS:
+            self.write(f".ci/examples/src/bin/{name}.rs", 'fn main() { print!(env!("LEVEL")) }')
         self.package(".ci/simulator", "ottla-simulator-program")
         self.write(".ci/simulator/src/bin/ottla-simulator.rs", "fn main() {}")
         self.package("tests/released", "ottla-released-tests", '[dev-dependencies]\nottla = { path = "../.." }')
@@ -46,7 +49,8 @@ class Compile(Scratch):
         compiled = re.findall(r"Compiling (\S+)", done.stderr)
         self.assertEqual([compiled.count(name) for name in ("shared", "ottla")], [1, 1], done.stderr)
         files = {str(file.relative_to(self.repo / "out")) for file in (self.repo / "out").rglob("*") if file.is_file()}
-        self.assertEqual(files, {"ottla", "ottla-simulator", "examples/load", "tests/released"})
+        self.assertEqual(files, {"ottla", "ottla-simulator", "tests/released", *(f"examples/{name}" for name in LEVELS)})
+        self.assertEqual({name: self.sh(f"out/examples/{name}").stdout for name in LEVELS}, LEVELS)
         self.assertEqual(self.sh("out/ottla").stdout, "[true, false]")
         self.assertIn("1 passed", self.sh("out/tests/released").stdout)
 
