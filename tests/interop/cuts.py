@@ -1,6 +1,6 @@
 """A cluster of three nodes on a network of its own, while foreign clients write, one of them in transactions: a leader is killed, the active controller is cut off, and a
 broker and then the transaction's coordinator no longer hear the others, though they are heard. Everything that was committed is there once and in order. Needs root, for the network namespaces."""
-import os, re, signal, subprocess, threading
+import os, re, shutil, signal, subprocess, threading
 
 from harness import HERE, Confluent, JavaClient, Skip, by_key, sh, wait_for
 
@@ -19,6 +19,8 @@ class Network:
     def __init__(self, suite):
         if os.geteuid():
             raise Skip("network namespaces need root")
+        if not (shutil.which("ip") and shutil.which("iptables")):
+            suite.system_packages()
         suite.need("unshare", "nsenter", "ip", "iptables")
         self.suite = suite
         self.outer, *self.inner = (self.hold() for _ in range(4))
