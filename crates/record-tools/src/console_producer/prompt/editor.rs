@@ -352,6 +352,7 @@ mod tests {
             ("a👍🏽\x7f❤️\x7f🇩🇪\x7fe\u{301}\x02\x06\x7f\r", "a"),
             ("aéb\x14\x01\x14\x06\x14\r", "baé"),
             ("one two\x17six\x1f\x1f!\r", "one two!"),
+            ("one two\x17\x18\x15\x18!\r", "one two!"),
             ("a\x1b[15~\x1bx\x1b[\r", "ax"),
         ] {
             assert_eq!(lines(keys), [line], "{keys:?}");

@@ -3,6 +3,7 @@
 const ESCAPE: u8 = 0x1b;
 const DELETE: u8 = 0x7f;
 pub(super) const CTRL_D: u8 = 0x04;
+const CTRL_U: u8 = 0x15;
 
 /// The most bytes between `ESC [` and the last byte of a key's sequence.
 const MAX_PARAMETERS: usize = 16;
@@ -74,6 +75,7 @@ pub(super) fn decode(input: &[u8]) -> Option<(Key<'_>, usize)> {
             b'U' => Key::Delete(Motion::Start),
             b'V' => return Some((Key::Text(input.get(1..2)?), 2)),
             b'W' => Key::Delete(Motion::FieldLeft),
+            b'X' if *input.get(1)? == CTRL_U => return Some((Key::Undo, 2)),
             b'Y' => Key::Yank,
             b'Z' => Key::Suspend,
             b'_' => Key::Undo,
