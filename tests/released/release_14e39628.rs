@@ -113,6 +113,7 @@ async fn restore(folder: &Path, options: &str) -> (Value, Broker) {
     let line = format!("ottla restore --from {0}/store --data {0}/data --yes --output json{options}", folder.display());
     let output = call(&line).output().await;
     let notices = String::from_utf8_lossy(&output.stderr);
+    assert!(!notices.contains("has no effect"), "{notices}");
     let (_, printed) = notices.split_once("start it with: ottla serve ").unwrap_or_else(|| panic!("{output:?}"));
     let settings = [
         "remote.log.manager.task.interval.ms=200",
@@ -156,15 +157,17 @@ async fn the_backup_of_14e39628_keeps_its_records_until_retention_is_set_again()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_backup_of_14e39628_comes_back_whole_with_the_old_properties() {
-    let (_keep, folder) = copy_of("14e39628/tiered");
-    let properties = folder.join("server.properties");
-    let text = std::fs::read_to_string(&properties).expect("text");
-    let store = "remote.log.storage.system.enable=true\nremote.backup.enable=true\nrsm.config.storage.url=store\n";
-    std::fs::write(&properties, text + store).expect("written");
-    let (report, node) = restore(&folder, &format!(" --config {}", properties.display())).await;
-    follow_advice(&node, &report).await;
-    restore_and_expire_deleted_topic(&node, &folder).await;
-    assert_is_tiered_sample(&node).await;
+    // The sample ran with --remote, so its own file names no store.
+    for store in ["", "remote.log.storage.system.enable=true\nremote.backup.enable=true\nrsm.config.storage.url=store\n"] {
+        let (_keep, folder) = copy_of("14e39628/tiered");
+        let properties = folder.join("server.properties");
+        let text = std::fs::read_to_string(&properties).expect("text");
+        std::fs::write(&properties, text + store).expect("written");
+        let (report, node) = restore(&folder, &format!(" --config {}", properties.display())).await;
+        follow_advice(&node, &report).await;
+        restore_and_expire_deleted_topic(&node, &folder).await;
+        assert_is_tiered_sample(&node).await;
+    }
 }
 
 /// A worker of Connect. It stops when it is dropped, because its input ends.

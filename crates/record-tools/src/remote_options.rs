@@ -9,6 +9,7 @@ use crate::args::{Options, file, value};
 use crate::common::config_providers;
 use crate::connect;
 use crate::exit::Failure;
+use crate::metadata::config::variables;
 use crate::session::Session;
 
 /// Returns both flags. `help` says what the tool does with the bucket.
@@ -38,11 +39,7 @@ impl Remote {
             None => BTreeMap::new(),
         };
         // The broker's other settings may refer to secrets that this machine does not have.
-        if properties.keys().any(|name| name.starts_with("rsm.config.")) {
-            properties.retain(|name, _| ["rsm.config.", "config.providers", "remote.log."].iter().any(|start| name.starts_with(*start)));
-        }
-        // A restore reads the retention settings from the same file. They are not the store's.
-        properties.retain(|name, _| !name.starts_with("log.") && !name.starts_with("offsets."));
+        retain_store_settings(&mut properties);
         config_providers::resolve(&mut properties)?;
         properties.retain(|name, _| !name.starts_with("config.providers"));
         Ok(Remote { url: url.to_owned(), properties })
@@ -56,6 +53,21 @@ impl Remote {
         }
         Ok(storage)
     }
+}
+
+/// Keeps the store's settings and the config providers. A file in which no name has the store's
+/// prefix may have those settings without it.
+fn retain_store_settings(properties: &mut BTreeMap<String, String>) {
+    const PREFIX_PROPERTY: &str = "remote.log.storage.manager.impl.prefix";
+    const GROUPS: [&str; 10] =
+        ["chunk.", "compression.", "custom.", "delete.", "encryption.", "fetch.", "key.", "segment.", "storage.", "upload."];
+    let prefix = properties.get(PREFIX_PROPERTY).map_or("rsm.config.", |prefix| prefix.trim()).to_owned();
+    let has_prefix = properties.keys().any(|name| name.starts_with(&prefix));
+    properties.retain(|name, _| match has_prefix {
+        _ if name.starts_with("config.providers") => true,
+        true => name.starts_with(&prefix) || name == PREFIX_PROPERTY,
+        false => GROUPS.iter().any(|group| name.starts_with(group)) && !variables::is_known(name),
+    });
 }
 
 /// Adds the next step to an error.
@@ -72,4 +84,25 @@ pub fn explained(error: RemoteError) -> anyhow::Error {
 pub fn no_segments(storage: &RemoteStorage, of_what: &str) -> anyhow::Error {
     let advice = "only closed segments of tiered topics are uploaded, and the URL must end with the brokers' prefix";
     Failure::new(format!("{storage} has no segment{of_what}")).advise(advice).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn retained(text: &str) -> String {
+        let pairs = text.split(' ').map(|pair| pair.split_once('=').unwrap());
+        let mut properties = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        retain_store_settings(&mut properties);
+        Vec::from_iter(properties.into_keys()).join(" ")
+    }
+
+    #[test]
+    fn broker_properties_are_not_passed_to_the_store() {
+        assert_eq!(retained("node.id=1 log.retention.hours=-1 remote.backup.interval.ms=1 compression.type=lz4"), "");
+        assert_eq!(retained("node.id=1 key.prefix=a config.providers=env"), "config.providers key.prefix");
+        assert_eq!(retained("node.id=1 plugin.secret=a rsm.config.key.prefix=a"), "rsm.config.key.prefix");
+        let prefix = "remote.log.storage.manager.impl.prefix";
+        assert_eq!(retained(&format!("{prefix}=my. my.key.prefix=a plugin.secret=a")), format!("my.key.prefix {prefix}"));
+    }
 }

@@ -170,17 +170,20 @@ fn question(plan: &Plan) -> String {
 }
 
 fn next_step(options: &Options, target: &Target, plan: &Plan) -> Result<String, Usage> {
+    let bucket = options.value("from")?.filter(|_| target.needs_remote_flag());
     if target.is_part {
-        let brokers = plan.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-        return Ok(format!("restore all controllers and the brokers {brokers} with --cluster-id {}, then start them", plan.cluster_id));
+        let (id, brokers) = (&plan.cluster_id, plan.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(","));
+        let flag = bucket.map(|url| format!(", this one with --remote {}", shell_word(url))).unwrap_or_default();
+        return Ok(format!("restore all controllers and the brokers {brokers} with --cluster-id {id}, then start them{flag}"));
     }
     let mut line = "start it with: ottla serve".to_owned();
-    // A config names its bucket by itself.
-    let bucket = if options.has("config") { ("config", "config") } else { ("from", "remote") };
-    for (given, flag) in [("data", "data"), ("nodes", "nodes"), bucket] {
-        if let Some(value) = options.value(given)? {
+    for flag in ["data", "nodes", "config"] {
+        if let Some(value) = options.value(flag)? {
             line.push_str(&format!(" --{flag} {}", shell_word(value)));
         }
+    }
+    if let Some(url) = bucket {
+        line.push_str(&format!(" --remote {}", shell_word(url)));
     }
     if options.has("read-only") {
         line.push_str(" --override remote.backup.enable=false");

@@ -16,6 +16,8 @@ use crate::storage::format::voters;
 /// As many as `ottla serve --nodes` starts.
 const MAX_NODES: i32 = 9;
 const OF_QUORUM: [&str; 3] = ["standalone", "initial-controllers", "no-initial-controllers"];
+/// The settings after `rsm.config.` that name a store: ottla's, Aiven's and `LocalTieredStorage`'s.
+const STORE_SETTINGS: [&str; 3] = ["storage.url", "storage.backend.class", "dir"];
 
 pub(super) struct Target {
     /// A dry run may have none.
@@ -59,6 +61,15 @@ impl Target {
             }
         };
         Ok(Target { brokers: Some(nodes.iter().map(|node| node.id).collect()), nodes, is_part: false, properties })
+    }
+
+    /// Returns whether a broker must start with `--remote`, because its properties do not enable
+    /// tiered storage or name no store.
+    pub(super) fn needs_remote_flag(&self) -> bool {
+        let is_enabled = self.properties.get("remote.log.storage.system.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+        let prefix = self.properties.get("remote.log.storage.manager.impl.prefix").map_or("rsm.config.", |prefix| prefix.trim());
+        let has_store = STORE_SETTINGS.iter().any(|name| self.properties.contains_key(&format!("{prefix}{name}")));
+        self.nodes.iter().any(|node| node.is_broker) && !(is_enabled && has_store)
     }
 }
 
