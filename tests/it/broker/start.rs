@@ -5,6 +5,7 @@ use std::process::Output;
 use test_support::broker::{Broker, command};
 use test_support::files::data_dir;
 use test_support::ports::free_address;
+#[cfg(target_os = "linux")]
 use test_support::records::batch;
 
 /// Runs `ottla serve` where it must fail, and gives what it said.
