@@ -84,14 +84,16 @@ pub fn with_general_args(mut command: Command) -> Command {
     let connects =
         command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list" | "schema-registry"));
     if connects {
-        let help = "The cluster of this name (see 'ottla profile') [default: KAFKA_PROFILE, or the one in use]";
+        let help = "Use a saved connection. See 'ottla profile' [default: KAFKA_PROFILE, or the current profile]";
         command = command.arg(value("profile", "NAME", help).help_heading("Connection"));
     }
     // In some of Kafka's tools `--timeout` has a meaning already, or is short for `--timeout-ms`.
     if !command.get_arguments().any(|arg| arg.get_long().is_some_and(|long| long.starts_with("timeout"))) {
         command = command.arg(match connects {
-            true => wait_limit("The most time to wait for a broker, and for each call [default: as in Kafka]").help_heading("Connection"),
-            false => wait_limit("Changes nothing here, because this tool waits for no cluster").help_heading("General"),
+            true => {
+                wait_limit("Timeout for connecting and for each request. The default is 60000 in most tools").help_heading("Connection")
+            }
+            false => wait_limit("Ignored, because this command does not wait for a cluster").help_heading("General"),
         });
     }
     command.next_help_heading("General").args([
@@ -101,7 +103,7 @@ pub fn with_general_args(mut command: Command) -> Command {
             .num_args(1)
             .value_name("FORMAT")
             .value_parser(["plain", "table", "json"])
-            .help("How to print the result: Kafka's text, a table, or JSON [default: a table on a terminal, else plain]")
+            .help("Output format. The default is table on a terminal, and otherwise plain, which matches Apache Kafka")
             .env("KAFKA_OUTPUT")
             .hide_env_values(true),
         Arg::new("color")
@@ -110,11 +112,11 @@ pub fn with_general_args(mut command: Command) -> Command {
             .num_args(1)
             .value_name("WHEN")
             .value_parser(["auto", "always", "never"])
-            .help("Colour the output [default: auto]"),
-        flag("yes", "Delete and overwrite without asking"),
-        flag("quiet", "Print no progress and no notices on standard error"),
-        flag("help", "Print this help"),
-        flag("version", "Print the version of Kafka that this tool is compatible with"),
+            .help("When to use color [default: auto]"),
+        flag("yes", "Skip confirmation prompts"),
+        flag("quiet", "Suppress progress and notices"),
+        flag("help", "Print help (-h for a summary)"),
+        flag("version", "Print the compatible Kafka version and the ottla version"),
     ])
 }
 
@@ -129,21 +131,20 @@ pub fn wait_limit(help: &'static str) -> Arg {
 /// Defines the flags that say which cluster to connect to, and as which user.
 pub fn connection_args() -> [Arg; 2] {
     [
-        value("bootstrap-server", "HOST:PORT,...", "The brokers to connect to first")
+        value("bootstrap-server", "HOST:PORT,...", "Brokers to connect to")
             .help_heading("Connection")
             .long_help(
-                "The brokers to connect to first. Without it: bootstrap.servers in the --command-config file, \
-                 then --profile, then the environment variable KAFKA_BOOTSTRAP_SERVERS, then the profile in use",
+                "Brokers to connect to. Defaults to the first of: bootstrap.servers in the --command-config file, --profile, \
+                 KAFKA_BOOTSTRAP_SERVERS, the current profile",
             )
             .value_hint(ValueHint::Other),
-        file("command-config", "Properties file with client settings (security, timeouts), as for Kafka's clients")
-            .help_heading("Connection"),
+        file("command-config", "Client properties file. Use it for TLS, SASL and timeout settings").help_heading("Connection"),
     ]
 }
 
 /// Defines the flag for tools that can also ask controllers. It replaces `--bootstrap-server`.
 pub fn bootstrap_controller() -> Arg {
-    value("bootstrap-controller", "HOST:PORT,...", "The controllers to connect to first, in place of brokers")
+    value("bootstrap-controller", "HOST:PORT,...", "Connect to controllers instead of brokers")
         .help_heading("Connection")
         .value_hint(ValueHint::Other)
 }
@@ -151,7 +152,7 @@ pub fn bootstrap_controller() -> Arg {
 /// Defines the former name that a tool had for `--command-config`. It still works and prints a
 /// notice.
 pub fn former_command_config(long: &'static str) -> Arg {
-    file(FORMER_COMMAND_CONFIG, "The former name of --command-config").long(long).hide(true)
+    file(FORMER_COMMAND_CONFIG, "Deprecated alias for --command-config").long(long).hide(true)
 }
 
 /// The id of the argument that [`former_command_config`] defines, whatever its name on the command

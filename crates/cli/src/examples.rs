@@ -30,7 +30,8 @@ fn described(line: &str, width: usize) -> String {
     first + &wrapped(description, width.saturating_sub(indent)).join(&format!("\n{:indent$}", ""))
 }
 
-fn command(line: &str, width: usize) -> String {
+/// Indents a command, and continues it with backslashes.
+pub fn command(line: &str, width: usize) -> String {
     let mut lines = vec![" ".to_owned()];
     let parts = parts(line, width.saturating_sub("       \\".len()));
     for (at, part) in parts.iter().enumerate() {

@@ -1,6 +1,9 @@
-//! Answers `--help` and `--version`.
+//! Answers `-h`, `--help` and `--version`.
 
-use std::ffi::OsString;
+mod layout;
+mod page;
+
+use std::ffi::{OsStr, OsString};
 use std::io::Write;
 
 use clap::{Arg, Command, ValueHint};
@@ -8,21 +11,40 @@ use clap::{Arg, Command, ValueHint};
 use crate::exit::{Exit, Usage};
 use crate::session::Session;
 use crate::{args, examples, terminal};
+use layout::Layout;
+
+pub use page::Page;
 
 /// The release of Apache Kafka whose flags and texts these tools copy.
 pub const KAFKA_VERSION: &str = "4.3.0";
 
-/// Prints the help on standard output. In the compatible mode, tools with jopt-simple print it on
+/// Returns whether a command line that asks for help asks only for the summary.
+pub fn wants_summary(words: &[impl AsRef<OsStr>]) -> bool {
+    let has = |flag: &str| words.iter().any(|word| word.as_ref() == flag);
+    has("-h") && !has("--help")
+}
+
+/// Prints the summary if `words` have `-h`, and otherwise the full help.
+pub fn help(session: &mut Session, command: Command, words: &[impl AsRef<OsStr>]) -> anyhow::Result<Exit> {
+    let (program, width) = (session.program(), session.width().unwrap_or(80).min(args::HELP_COLUMNS));
+    let page = Page::new(&command, program);
+    let layout = Layout { command: &command, page: &page, program, width, color: session.color() };
+    let text = if wants_summary(words) { layout.summary() } else { layout.full() };
+    writeln!(session.out, "{text}")?;
+    Ok(Exit::SUCCESS)
+}
+
+/// Prints the help of a Kafka tool in the compatible mode. Tools with jopt-simple print it on
 /// standard error and fail. Tools with argparse4j print it on standard output, and `is_success`
 /// says whether they succeed.
-pub fn help(session: &mut Session, command: Command, by_argparse: bool, is_success: bool) -> anyhow::Result<Exit> {
+pub fn compatible_help(session: &mut Session, command: Command, by_argparse: bool, is_success: bool) -> anyhow::Result<Exit> {
     let program = session.program().to_owned();
     // Clap would wrap the examples as prose, so they are printed separately.
     let width = session.width().unwrap_or(80).min(args::HELP_COLUMNS);
     let examples = command.get_after_help().map(|text| format!("\n{}\n", examples::fitted(&text.to_string(), width))).unwrap_or_default();
     let mut command = command.after_help(None::<&'static str>);
     let text = command.clone().bin_name(program).render_help();
-    if session.compat() && !by_argparse {
+    if !by_argparse {
         if let Some(about) = command.get_about() {
             writeln!(session.err, "{about}")?;
         }
@@ -34,7 +56,7 @@ pub fn help(session: &mut Session, command: Command, by_argparse: bool, is_succe
     } else {
         write!(session.out, "{text}{examples}")?;
     }
-    Ok(if session.compat() && !is_success { Exit::FAILURE } else { Exit::SUCCESS })
+    Ok(if is_success { Exit::SUCCESS } else { Exit::FAILURE })
 }
 
 /// Prints the version of Kafka, and outside the compatible mode also ours.
@@ -58,7 +80,7 @@ pub fn version_with_commit(session: &mut Session, commit: &str) -> anyhow::Resul
 /// Returns `None` after it has printed the help.
 pub fn operands<'a>(session: &mut Session, command: Command, words: &'a [OsString]) -> anyhow::Result<Option<&'a [OsString]>> {
     if words.iter().any(|word| ["-h", "--help", "-help"].iter().any(|help| word == help)) {
-        help(session, command, true, true)?;
+        help(session, command, words)?;
         return Ok(None);
     }
     let wanted: Vec<&Arg> = command.get_positionals().collect();
@@ -67,7 +89,7 @@ pub fn operands<'a>(session: &mut Session, command: Command, words: &'a [OsStrin
         let hint = if is_for_directory { format!("; a directory of that name is './{option}'") } else { String::new() };
         return Err(Usage(format!("unknown option '{option}'{hint}")).into());
     }
-    if let Some(missing) = wanted.get(words.len()) {
+    if let Some(missing) = wanted.get(words.len()).filter(|arg| arg.is_required_set()) {
         let name = missing.get_value_names().and_then(|names| names.first()).map(ToString::to_string).unwrap_or_default();
         let choices: Vec<String> = missing.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
         let choices = if choices.is_empty() { String::new() } else { format!(", one of {}", choices.join(", ")) };

@@ -4,7 +4,7 @@
 //! with [`connect`], prints its result with [`output`], and ends with an [`exit`] code. Only
 //! [`exit::Exit`] and [`help::KAFKA_VERSION`] are promised, because `ottla::tools` exports them.
 //!
-//! Invariant: this crate knows no single command, and reaches a cluster only as a client. Each
+//! Invariant: this crate implements no command, and reaches a cluster only as a client. Each
 //! group of modules below uses only itself and the groups after it.
 
 // What a command does in its session.

@@ -32,13 +32,13 @@ pub const FLAGS: [&str; 4] = ["schema-registry", "schema-registry-user", "schema
 pub fn args() -> [Arg; 4] {
     let [url, user, password, authority] = FLAGS;
     [
-        value(url, "URL,...", "The schema registry").value_hint(ValueHint::Url).long_help(
-            "The schema registry. Without it: schema.registry.url among the properties, then --profile, then the environment \
-             variable KAFKA_SCHEMA_REGISTRY_URL, then the profile in use",
+        value(url, "URL,...", "Schema Registry URL").value_hint(ValueHint::Url).long_help(
+            "Schema Registry URL. Defaults to the first of: the schema.registry.url property, --profile, KAFKA_SCHEMA_REGISTRY_URL, \
+             the current profile",
         ),
-        value(user, "USER[:PASSWORD]", "The user of the schema registry").value_hint(ValueHint::Other),
-        file(password, "File with that user's password"),
-        file(authority, "PEM file with the authority that signed the schema registry's certificate [default: the system's]"),
+        value(user, "USER[:PASSWORD]", "Schema Registry username").value_hint(ValueHint::Other),
+        file(password, "Read the password from a file"),
+        file(authority, "CA certificate (PEM) for the Schema Registry [default: system trust store]"),
     ]
     .map(|arg| arg.help_heading("Connection"))
 }

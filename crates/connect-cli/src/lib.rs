@@ -66,7 +66,7 @@ fn run(session: &mut Session, words: Vec<OsString>, worker: Worker, judge: Judge
     session.default_to_local_broker();
     session.choose(&options);
     if options.has("help") {
-        return help(session, command(), true, true);
+        return help(session, command(), options.typed());
     }
     if options.has("version") {
         return version(session);

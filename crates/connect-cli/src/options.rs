@@ -7,6 +7,7 @@ use ottla_wire::common::suggest::closest;
 
 struct Action {
     name: &'static str,
+    about: &'static str,
     /// In brackets if they may be missing, and with dots if there may be several.
     operands: &'static str,
     /// The flags that it has besides [`CLIENT_FLAGS`].
@@ -14,23 +15,34 @@ struct Action {
 }
 
 const ACTIONS: [Action; 16] = [
-    Action { name: "status", operands: "[CONNECTOR...]", flags: &["bootstrap-server", "command-config"] },
-    Action { name: "show", operands: "CONNECTOR", flags: &[] },
-    Action { name: "plugins", operands: "[CLASS]", flags: &[] },
-    Action { name: "create", operands: "FILE...", flags: &["dry-run"] },
-    Action { name: "apply", operands: "FILE...", flags: &["dry-run"] },
-    Action { name: "pause", operands: "CONNECTOR...", flags: &[] },
-    Action { name: "stop", operands: "CONNECTOR...", flags: &[] },
-    Action { name: "resume", operands: "CONNECTOR...", flags: &[] },
-    Action { name: "restart", operands: "CONNECTOR...", flags: &["only-failed"] },
-    Action { name: "delete", operands: "CONNECTOR...", flags: &[] },
-    Action { name: "check", operands: "[URL]", flags: &[] },
-    Action { name: "move", operands: "CONNECTOR...", flags: &["java"] },
-    Action { name: "ledger", operands: "CONNECTOR [TABLE...]", flags: &["clear"] },
-    Action { name: "snapshot", operands: "CONNECTOR TABLE...", flags: &["cancel"] },
-    Action { name: "dead-letters", operands: "CONNECTOR", flags: &["bootstrap-server", "command-config", "all"] },
+    Action {
+        name: "status",
+        about: "Show the state of connectors and tasks",
+        operands: "[CONNECTOR...]",
+        flags: &["bootstrap-server", "command-config"],
+    },
+    Action { name: "show", about: "Show a connector's config", operands: "CONNECTOR", flags: &[] },
+    Action { name: "plugins", about: "List plugins, or show a plugin's settings", operands: "[CLASS]", flags: &[] },
+    Action { name: "create", about: "Create connectors", operands: "FILE...", flags: &["dry-run"] },
+    Action { name: "apply", about: "Create or update connectors", operands: "FILE...", flags: &["dry-run"] },
+    Action { name: "pause", about: "Pause connectors", operands: "CONNECTOR...", flags: &[] },
+    Action { name: "stop", about: "Stop connectors and their tasks", operands: "CONNECTOR...", flags: &[] },
+    Action { name: "resume", about: "Resume connectors", operands: "CONNECTOR...", flags: &[] },
+    Action { name: "restart", about: "Restart connectors", operands: "CONNECTOR...", flags: &["only-failed"] },
+    Action { name: "delete", about: "Delete connectors", operands: "CONNECTOR...", flags: &[] },
+    Action { name: "check", about: "Check which connectors can run on ottla", operands: "[URL]", flags: &[] },
+    Action { name: "move", about: "Move connectors from Java workers to ottla", operands: "CONNECTOR...", flags: &["java"] },
+    Action { name: "ledger", about: "Show changes that a CDC connector missed", operands: "CONNECTOR [TABLE...]", flags: &["clear"] },
+    Action { name: "snapshot", about: "Take a new snapshot of tables", operands: "CONNECTOR TABLE...", flags: &["cancel"] },
+    Action {
+        name: "dead-letters",
+        about: "Show a sink's dead letters",
+        operands: "CONNECTOR",
+        flags: &["bootstrap-server", "command-config", "all"],
+    },
     Action {
         name: "resend",
+        about: "Resend a sink's dead letters",
         operands: "CONNECTOR",
         flags: &["bootstrap-server", "command-config", "dry-run", "to-topic", "allow-duplicates"],
     },
@@ -43,46 +55,44 @@ const WORKER_FLAGS: [&str; 9] =
 /// Returns the command line of `ottla connect`.
 pub fn command() -> Command {
     let usages = ACTIONS.iter().map(|action| format!("\n       ottla connect {} {}", action.name, action.operands));
-    let command = args::command("connect", "Run a worker of Kafka Connect, or manage its connectors")
+    let commands: String = ACTIONS.iter().map(|action| format!("\n  {} {}  {}", action.name, action.operands, action.about)).collect();
+    let command = args::command("connect", "Run a Kafka Connect worker, or manage connectors")
         .override_usage(format!("ottla connect [WORKER.properties] [CONNECTOR-FILE...]{}", usages.collect::<String>()))
-        .arg(Arg::new("connect-action").value_name("ACTION|FILE").num_args(0..).help("What to do, or the files of a worker to run"))
-        .next_help_heading("For a worker")
+        .arg(Arg::new("connect-action").value_name("ACTION|FILE").num_args(0..).help("Command to run, or worker and connector files"))
+        .next_help_heading("Worker options")
         .args([
-            value("listeners", "URLS", "Listen here, such as http://0.0.0.0:8083 [default: http://localhost:8083]"),
-            value("port", "PORT", "Listen on this port of localhost; 0 takes a free one and prints it"),
-            value("mode", "MODE", "Where state is kept [default: standalone if offset.storage.file.filename is set]")
+            value("listeners", "URLS", "URLs to listen on, such as http://0.0.0.0:8083 [default: http://localhost:8083]"),
+            value("port", "PORT", "Port to listen on at localhost. Use 0 to pick a free port"),
+            value("mode", "MODE", "Worker mode [default: standalone if offset.storage.file.filename is set]")
                 .value_parser(["standalone", "distributed"]),
-            value("override", "KEY=VALUE", "Set one property, over the file and the other options; may be repeated"),
-            value("log-format", "FORMAT", "Write log messages as lines of text (the default) or as one JSON object a line")
-                .value_parser(["text", "json"]),
-            flag("from-environment", "Read the CONNECT_* variables of Confluent's image, over the file"),
-            flag("until-stdin-ends", "Stop when standard input ends: then the worker does not outlive the program that started it"),
+            value("override", "KEY=VALUE", "Override a property. Takes precedence over the file and other options; may be repeated"),
+            value("log-format", "FORMAT", "Log format [default: text]").value_parser(["text", "json"]),
+            flag("from-environment", "Read Confluent's CONNECT_* environment variables. They override the file"),
+            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together with a parent process"),
         ])
-        .next_help_heading("For an action")
+        .next_help_heading("Command options")
         .args([
-            flag("dry-run", "Only say what create, apply or resend would do"),
-            flag("only-failed", "Restart only what has failed"),
-            flag("java", "Move the connectors to Java's workers, and not from them"),
-            flag("clear", "Remove the entries of the ledger, after the copy has been repaired"),
-            flag("cancel", "End the snapshots of these tables, or without any table all"),
-            flag("all", "Include the dead letters that were sent again"),
-            value("to-topic", "TOPIC", "Send the dead letters to this topic [default: where each came from]"),
-            flag("allow-duplicates", "Send them although other groups or the sink may get them twice"),
+            flag("dry-run", "Preview create, apply or resend"),
+            flag("only-failed", "Restart only failed connectors and tasks"),
+            flag("java", "Move the connectors back to Java workers"),
+            flag("clear", "Clear the ledger after you have repaired the copy"),
+            flag("cancel", "Cancel the snapshots of the given tables, or of all tables"),
+            flag("all", "Include dead letters that were already resent"),
+            value("to-topic", "TOPIC", "Resend to this topic [default: the original topic]"),
+            flag("allow-duplicates", "Resend even if the sink or other groups may receive duplicates"),
         ])
         .next_help_heading("Connection")
         .args([
-            value("url", "URL", "The worker to ask [default: KAFKA_CONNECT_URL, or http://localhost:8083]").value_hint(ValueHint::Url),
-            value("user", "USER", "The user of its REST API"),
-            file("password-file", "File with that user's password"),
-            file("ca", "PEM file with the authority that signed the worker's certificate [default: the system's]"),
-            file("tls-config", "Properties file with ssl.* for the worker's port, such as a client certificate"),
+            value("url", "URL", "Worker URL. Defaults to KAFKA_CONNECT_URL, or http://localhost:8083").value_hint(ValueHint::Url),
+            value("user", "USER", "REST API username"),
+            file("password-file", "Read the password from a file"),
+            file("ca", "CA certificate (PEM) for the worker [default: system trust store]"),
+            file("tls-config", "Properties file with ssl.* settings for the REST API, such as a client certificate"),
         ])
         .args(args::connection_args())
-        .arg(args::wait_limit("The most time to wait for each answer"))
-        .after_help(
-            "Without an action it runs a worker until SIGTERM or Ctrl-C. Without any file\n\
-             that worker listens on localhost:8083, and keeps its connectors in topics of the\n\
-             broker on localhost:9092. A connector's file has properties or JSON.\n\n\
+        .arg(args::wait_limit("Request timeout"))
+        .after_help(format!(
+            "Commands:{commands}\n\n\
              Examples:\n  \
              ottla connect\n  \
              ottla connect worker.properties orders.json\n  \
@@ -94,8 +104,8 @@ pub fn command() -> Command {
              ottla connect ledger shop\n  \
              ottla connect snapshot shop public.orders\n  \
              ottla connect dead-letters orders\n  \
-             ottla connect resend orders --dry-run",
-        );
+             ottla connect resend orders --dry-run"
+        ));
     args::with_general_args(command)
 }
 

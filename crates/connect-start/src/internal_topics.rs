@@ -28,7 +28,7 @@ const NOT_CREATED: Exit = Exit(3);
 /// Returns the command line that the tool passes on, because the tools do not link the worker.
 pub fn command() -> Command {
     let command = args::command("create-connect-topics", "Create the topics of a worker").hide(true);
-    args::with_general_args(command.arg(args::file("worker-config", "The worker's properties")))
+    args::with_general_args(command.arg(args::file("worker-config", "Worker properties file")))
 }
 
 /// Runs the command with the arguments after its name.

@@ -29,9 +29,9 @@ const SQL: [&str; 4] = ["sql", "sql-user", "sql-password-file", "sql-ca"];
 fn service_args([url, user, password, authority]: [&'static str; 4], what: &'static str) -> [Arg; 4] {
     [
         value(url, "URL", what),
-        value(user, "USER", "The console's user there"),
-        file(password, "File with that user's password"),
-        file(authority, "PEM file with the authority that signed its certificate [default: the system's]"),
+        value(user, "USER", "Username for that service"),
+        file(password, "Read the password from a file"),
+        file(authority, "CA certificate (PEM) for that service [default: system trust store]"),
     ]
     .map(|arg| arg.help_heading("Connection"))
 }
@@ -39,21 +39,25 @@ fn service_args([url, user, password, authority]: [&'static str; 4], what: &'sta
 pub fn command() -> Command {
     let command = args::command("ui", "Serve a web console for a cluster")
         .args([
-            value("listen", "HOST:PORT", "Listen here. Any host but localhost needs --login with --tls-config, or --no-login"),
-            value("port", "PORT", "Listen on this port of localhost; 0 takes a free one [default: 8080]"),
-            flag("login", "Let users log in with their SCRAM or PLAIN password, and work with their own rights"),
-            flag("no-login", "Let in everybody who reaches the port, with the console's rights"),
-            file("tls-config", "Properties file with the ssl.keystore.* of the console's port"),
-            value("origin", "URL", "The address of a proxy through which browsers reach the console; may be repeated"),
-            flag("read-only", "Refuse all changes"),
-            flag("allow-connectors", "Let visitors create, configure and delete connectors, whose configs name files and hosts"),
-            flag("until-stdin-ends", "Stop when standard input ends: then the console does not outlive the program that started it"),
+            value(
+                "listen",
+                "HOST:PORT",
+                "Address to listen on. Any host other than localhost requires --login with --tls-config, or --no-login",
+            ),
+            value("port", "PORT", "Port to listen on [default: 8080]. Binds to localhost; use 0 to pick a free port"),
+            flag("login", "Require users to log in. They use their SCRAM or PLAIN password and their own permissions"),
+            flag("no-login", "Disable authentication. Anyone who can reach the port gets the console's permissions"),
+            file("tls-config", "Properties file with ssl.keystore.* settings for HTTPS"),
+            value("origin", "URL", "Public URL of a reverse proxy in front of the console. May be repeated"),
+            flag("read-only", "Disable all changes"),
+            flag("allow-connectors", "Allow users to create, configure and delete connectors. Connectors can access files and hosts"),
+            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together with a parent process"),
         ])
         .args(connection_args())
         .args(schema_registry::args())
-        .args(service_args(CONNECT, "A worker of Kafka Connect"))
-        .args(service_args(SQL, "A server of ottla's SQL, or of ksqlDB"))
-        .arg(args::wait_limit("The most time that a call to the cluster may take [default: 10000]").help_heading("Connection"))
+        .args(service_args(CONNECT, "Kafka Connect URL"))
+        .args(service_args(SQL, "URL of an ottla SQL or ksqlDB server"))
+        .arg(args::wait_limit("Request timeout [default: 10000]").help_heading("Connection"))
         .after_help(
             "Examples:\n  \
              ottla ui\n  \
@@ -62,8 +66,8 @@ pub fn command() -> Command {
              ottla ui --bootstrap-server kafka:9092 --schema-registry http://kafka:8081 --connect http://kafka:8083\n  \
              ottla ui --profile prod --listen 0.0.0.0:8443 --login --tls-config tls.properties",
         );
-    let help = "The cluster of this name (see 'ottla profile'); may be repeated, and the page opens on the last. With several, the \
-                value of each flag for a connection begins with NAME= [default: KAFKA_PROFILE, or the one in use]";
+    let help = "Use a saved connection. Repeat it for several clusters; the console opens on the last, and each connection option then \
+         takes NAME=VALUE [default: KAFKA_PROFILE, or the current profile]";
     args::with_general_args(command).mut_args(|arg| if arg.get_id() == "profile" { arg.help(help) } else { arg })
 }
 
@@ -83,7 +87,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
     session.choose(&options);
     if options.has("help") {
-        return help(session, command(), true, true);
+        return help(session, command(), options.typed());
     }
     if options.has("version") {
         return version(session);

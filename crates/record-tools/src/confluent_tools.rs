@@ -55,7 +55,7 @@ fn consumer(name: &'static str, about: &'static str) -> Command {
         "Examples:\n  \
          {name} {CALL} --from-beginning\n  \
          {name} {CALL} --formatter-property print.schema.ids=true\n\n\
-         If nothing names a registry, it is http://localhost:8081."
+         The default registry is http://localhost:8081."
     ))
 }
 
@@ -64,6 +64,6 @@ fn producer(name: &'static str, about: &'static str, extension: &str) -> Command
         "Examples:\n  \
          {name} {CALL} --reader-property value.schema.file=order.{extension}\n  \
          {name} {CALL} --reader-property value.schema.id=7\n\n\
-         If nothing names a registry, it is http://localhost:8081."
+         The default registry is http://localhost:8081."
     ))
 }

@@ -16,7 +16,7 @@ use crate::session::Session;
 pub fn args(help: &'static str) -> [Arg; 2] {
     [
         value("remote", "URL", help).value_hint(ValueHint::DirPath),
-        file("remote-config", "With --remote: a broker's properties, whose rsm.config.* have the bucket's login and encryption keys"),
+        file("remote-config", "With --remote: broker properties file with the bucket's credentials and encryption keys (rsm.config.*)"),
     ]
 }
 

@@ -53,11 +53,11 @@ const UNSUPPORTED: &[&str] = &[
 /// Defines the flags that name local schema files.
 pub(crate) fn file_args() -> [Arg; 5] {
     [
-        file("value-schema", "The schema of the values: an .avsc, .proto or .json file"),
-        file("key-schema", "The schema of the keys"),
-        value("value-message", "NAME", "The Protobuf message of the values [default: the first]"),
-        value("key-message", "NAME", "The Protobuf message of the keys"),
-        value("schema-path", "DIR", "A folder with files that a schema imports; may be repeated").value_hint(ValueHint::DirPath),
+        file("value-schema", "Value schema (.avsc, .proto or .json)"),
+        file("key-schema", "Key schema (.avsc, .proto or .json)"),
+        value("value-message", "NAME", "Protobuf message type for values [default: the first]"),
+        value("key-message", "NAME", "Protobuf message type for keys"),
+        value("schema-path", "DIR", "Directory to search for schema imports. May be repeated").value_hint(ValueHint::DirPath),
     ]
 }
 

@@ -48,29 +48,26 @@ fn start_boxed(surroundings: Surroundings) -> Pending<'static, Result<Running, S
 pub fn command() -> Command {
     let option = |name: &'static str, value: &'static str, help: &'static str| Arg::new(name).long(name).value_name(value).help(help);
     let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help).action(ArgAction::SetTrue);
-    let file = Arg::new("file").value_name("FILE").help("Confluent's schema-registry.properties; the options take precedence");
+    let file = Arg::new("file").value_name("FILE").help("Confluent schema-registry.properties file. Options take precedence");
     Command::new(NAME)
         .about("Run a Schema Registry for a Kafka cluster")
         .long_about(
-            "Run a Schema Registry with Confluent's REST API, until SIGTERM or Ctrl-C.\n\n\
-             Without any option it listens on localhost:8081 and keeps the schemas in the topic _schemas of the broker on \
-             localhost:9092. When it is ready for clients, it prints one line with its URL.\n\n\
-             Log messages go to standard error; the environment variable KAFKA_LOG says which (default: info).",
+            "Runs a Schema Registry with Confluent's REST API until SIGTERM or Ctrl-C.\n\nBy default, it listens on localhost:8081 \
+             and stores schemas in the _schemas topic on localhost:9092. It prints its URL when it is ready for clients.\n\nLogs go \
+             to standard error. Set KAFKA_LOG to change the log level (default: info).",
         )
         .args([
             file.value_parser(value_parser!(PathBuf)).value_hint(ValueHint::FilePath),
-            option("bootstrap-server", "HOST:PORT", "The brokers that keep the schemas (default: localhost:9092)")
-                .value_hint(ValueHint::Hostname),
-            option("listeners", "URLS", "Listen here, such as http://0.0.0.0:8081 (default: http://localhost:8081)"),
-            option("port", "PORT", "Listen on this port of localhost; 0 takes a free one and prints it")
+            option("bootstrap-server", "HOST:PORT", "Brokers to connect to [default: localhost:9092]").value_hint(ValueHint::Hostname),
+            option("listeners", "URLS", "URLs to listen on [default: http://localhost:8081]"),
+            option("port", "PORT", "Port to listen on at localhost. Use 0 to pick a free port")
                 .value_parser(value_parser!(u16))
                 .conflicts_with("listeners"),
-            option("override", "KEY=VALUE", "Set one property, over the file and the other options; may be repeated")
+            option("override", "KEY=VALUE", "Override a property. Takes precedence over the file and other options; may be repeated")
                 .action(ArgAction::Append),
-            option("log-format", "FORMAT", "Write log messages as lines of text (the default) or as one JSON object a line")
-                .value_parser(["text", "json"]),
-            flag("from-environment", "Read the SCHEMA_REGISTRY_* variables of Confluent's image, over the file"),
-            flag("until-stdin-ends", "Stop when standard input ends: then the registry does not outlive the program that started it"),
+            option("log-format", "FORMAT", "Log format [default: text]").value_parser(["text", "json"]),
+            flag("from-environment", "Read SCHEMA_REGISTRY_* environment variables. They override the file"),
+            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together with a parent process"),
         ])
         .after_help(
             "Examples:\n  \

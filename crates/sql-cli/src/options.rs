@@ -43,63 +43,49 @@ pub(crate) enum Action<'a> {
 
 /// Returns the command line of `ottla sql`.
 pub fn command() -> Command {
-    let command = args::command("sql", "Query topics with SQL, or run and use a SQL server")
+    let command = args::command("sql", "Query topics with SQL, or run a SQL server")
         .override_usage("ottla sql [URL] [STATEMENTS]\n       ottla sql server [FILE]\n       ottla sql test PATH...")
-        .arg(
-            Arg::new("sql-action")
-                .value_name("STATEMENTS")
-                .num_args(0..)
-                .help("The statements to run [default: standard input, or a shell]"),
-        )
-        .next_help_heading("For statements")
+        .arg(Arg::new("sql-action").value_name("STATEMENTS").num_args(0..).help("Statements to run [default: standard input, or a shell]"))
+        .next_help_heading("Query options")
         .args([
-            value("execute", "TEXT", "The statements to run").short('e'),
-            file("file", "Run the statements of this file").short('f'),
-            value("define", "NAME=VALUE", "Define a variable for ${NAME}; may be repeated").short('d'),
-            value("query-row-limit", "COUNT", "End each query after so many rows"),
-            value("query-timeout", "MS", "End each query after this time"),
-            value(
-                "max-memory",
-                "MB",
-                "Without a server: the memory for groups, joins and sorts, before they spill to disk [default: 1024]",
-            ),
-            file("config-file", "Properties file with ssl.* for the server's port, and properties for each statement"),
-            flag("as-ksql", "Print what ksqlDB's programs print").hide(true),
+            value("execute", "TEXT", "Run these statements and exit").short('e'),
+            file("file", "Run the statements in a file and exit").short('f'),
+            value("define", "NAME=VALUE", "Define a variable for ${NAME}. May be repeated").short('d'),
+            value("query-row-limit", "COUNT", "Maximum rows per query"),
+            value("query-timeout", "MS", "Maximum run time per query"),
+            value("max-memory", "MB", "Memory limit for local aggregations, joins and sorts before they spill to disk [default: 1024]"),
+            file("config-file", "Properties file with TLS and query settings"),
+            flag("as-ksql", "Match the output of ksqlDB's tools").hide(true),
         ])
-        .next_help_heading("For a server")
+        .next_help_heading("Server options")
         .args([
-            value("listeners", "URLS", "Listen here, such as http://0.0.0.0:8088 [default: http://localhost:8088]"),
-            value("port", "PORT", "Listen on this port of localhost; 0 takes a free one and prints it"),
-            value("override", "KEY=VALUE", "Set one property, over the file and the other options; may be repeated"),
-            file("queries-file", "Run only the statements of this file, and open no port"),
-            value("log-format", "FORMAT", "Write log messages as lines of text (the default) or as one JSON object a line")
-                .value_parser(["text", "json"]),
-            flag("from-environment", "Read the KSQL_* variables of Confluent's image, over the file"),
-            flag("until-stdin-ends", "Stop when standard input ends: then the server does not outlive the program that started it"),
+            value("listeners", "URLS", "URLs to listen on, such as http://0.0.0.0:8088 [default: http://localhost:8088]"),
+            value("port", "PORT", "Port to listen on at localhost. Use 0 to pick a free port"),
+            value("override", "KEY=VALUE", "Override a property. Takes precedence over the file and other options; may be repeated"),
+            file("queries-file", "Run this file in headless mode, without a REST API"),
+            value("log-format", "FORMAT", "Log format [default: text]").value_parser(["text", "json"]),
+            flag("from-environment", "Read Confluent's KSQL_* environment variables. They override the file"),
+            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together with a parent process"),
         ])
-        .next_help_heading("For tests")
+        .next_help_heading("Test options")
         .args([
-            value("filter", "REGEX", "Run only the cases whose names contain this"),
-            file("inputs", "With --outputs: JSON with the records that go in"),
-            file("outputs", "Run the one file of statements, and expect the records of this JSON"),
+            value("filter", "REGEX", "Run only tests whose names match"),
+            file("inputs", "With --outputs: JSON file with input records"),
+            file("outputs", "JSON file with the expected output of a single SQL file"),
         ])
         .next_help_heading("Connection")
         .args([
-            value("url", "URL", "The server to ask [default: KSQL_URL]").value_hint(ValueHint::Url),
-            value("user", "USER", "The user of that server").short('u'),
-            file("password-file", "File with that user's password [default: KSQL_PASSWORD]"),
-            file("ca", "PEM file with the authority that signed the server's certificate [default: the system's]"),
+            value("url", "URL", "SQL server URL [default: KSQL_URL]").value_hint(ValueHint::Url),
+            value("user", "USER", "SQL server username").short('u'),
+            file("password-file", "Read the password from a file [default: KSQL_PASSWORD]"),
+            file("ca", "CA certificate (PEM) for the server [default: system trust store]"),
         ])
         .args(args::connection_args())
         .args(schema_registry::args())
-        .arg(args::wait_limit("The most time to wait for each answer"))
+        .arg(args::wait_limit("Request timeout"))
         .mut_arg("bootstrap-server", |brokers| brokers.short('b'))
         .after_help(
-            "With a URL, statements go to that server. With brokers or a profile, a SELECT\n\
-             reads topics from their start to their present end, and changes nothing. With\n\
-             neither, it takes the server on localhost:8088 if one runs, and the broker on\n\
-             localhost:9092 otherwise, or for topics that this server does not know.\n\n\
-             Examples:\n  \
+            "Examples:\n  \
              ottla sql 'SELECT * FROM orders LIMIT 10'\n  \
              ottla sql 'SELECT item, SUM(price) FROM orders GROUP BY item' -b broker:9092\n  \
              ottla serve --with sql\n  \

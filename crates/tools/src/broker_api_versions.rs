@@ -29,7 +29,7 @@ pub(super) const TOOL: Tool = Tool { name: "kafka-broker-api-versions", parser: 
 const TIMEOUT_MS: &str = "5000";
 
 fn command() -> Command {
-    let command = args::command("kafka-broker-api-versions", "Show which requests the brokers take, and at which versions")
+    let command = args::command("kafka-broker-api-versions", "Show the API versions that each broker supports")
         .args(connection_args())
         .after_help("Example:\n  kafka-broker-api-versions --bootstrap-server localhost:9092");
     args::with_general_args(command)

@@ -19,20 +19,13 @@ const MAX_DAYS: u32 = 3650;
 
 pub(super) fn command() -> Command {
     with_general_args(
-        args::command("certificates", "Make certificates, passwords and config files for a secured cluster").args([
-            Arg::new("dir")
-                .value_name("DIR")
-                .value_hint(ValueHint::DirPath)
-                .help("A new directory, or that of an earlier run to renew its certificates and add to it"),
-            value("host", "NAME", "A name or IP address of a node, besides localhost and this machine's name; may be repeated")
+        args::command("certificates", "Generate certificates, passwords and configs for a secure cluster").args([
+            Arg::new("dir").value_name("DIR").value_hint(ValueHint::DirPath).help("Output directory, new or from an earlier run"),
+            value("host", "NAME", "Add a node's hostname or IP address. localhost and this machine are always included; may be repeated")
                 .value_hint(ValueHint::Hostname),
-            value("user", "NAME", "A user who gets a password and a certificate, besides admin; may be repeated"),
-            value(
-                "revoke",
-                "NAME",
-                "Revoke all certificates of this user, and remove the user; with --user NAME, make new ones; may be repeated",
-            ),
-            value("days", "DAYS", "How long the certificates of nodes and users are valid [default: 730]"),
+            value("user", "NAME", "Add a user with a password and a certificate. admin is always included; may be repeated"),
+            value("revoke", "NAME", "Remove a user and revoke their certificates. Add --user NAME to issue new ones; may be repeated"),
+            value("days", "DAYS", "Validity of node and user certificates [default: 730]"),
         ]),
     )
 }

@@ -41,22 +41,22 @@ const AGAIN: Duration = Duration::from_millis(10);
 
 /// The flags that say what the cluster is expected to support.
 const FEATURES: [(&str, &str); 7] = [
-    ("offsets-for-times-supported", "Can offsets be looked up by time?"),
-    ("cluster-id-supported", "Has the cluster an id?"),
-    ("expect-record-too-large-exception", "Is a record too large that is larger than a fetch? Only before Kafka 0.10.1 [default: false]"),
-    ("create-topics-supported", "Can topics be created?"),
-    ("describe-acls-supported", "Can access control entries be listed?"),
-    ("describe-configs-supported", "Can configs be described?"),
-    ("idempotent-producer-supported", "Can a producer be idempotent?"),
+    ("offsets-for-times-supported", "Expect offset lookup by timestamp to work"),
+    ("cluster-id-supported", "Expect a cluster ID"),
+    ("expect-record-too-large-exception", "Expect an error for a record above the fetch size, as before Kafka 0.10.1 [default: false]"),
+    ("create-topics-supported", "Expect topic creation to work"),
+    ("describe-acls-supported", "Expect listing ACLs to work"),
+    ("describe-configs-supported", "Expect describing configs to work"),
+    ("idempotent-producer-supported", "Expect idempotent producers to work"),
 ];
 
 fn command() -> Command {
-    let command = args::command("kafka-client-compatibility", "Try what clients do with a cluster, and say whether all works as expected")
+    let command = args::command("kafka-client-compatibility", "Test which client features a cluster supports")
         .args(connection_args())
         .next_help_heading("Test")
         .args([
-            value("topic", "TOPIC", "A new topic to send two records to; it is created if the brokers allow that"),
-            value("num-cluster-nodes", "N", "Wait until there are so many brokers, and fail if there are more"),
+            value("topic", "TOPIC", "New topic for two test records. It is created if the brokers allow it"),
+            value("num-cluster-nodes", "N", "Expected number of brokers. Waits if there are fewer, and fails if there are more"),
         ])
         .next_help_heading("Expected (true or false) [default: true]")
         .args(FEATURES.map(|(name, help)| value(name, "BOOLEAN", help)))

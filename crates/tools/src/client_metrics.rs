@@ -29,28 +29,27 @@ pub(crate) const SELECTORS: [&str; 6] =
     ["client_id", "client_instance_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"];
 
 fn command() -> Command {
-    let command = args::command("kafka-client-metrics", "Subscribe to the metrics of clients, and show the subscriptions")
+    let command = args::command("kafka-client-metrics", "Manage client metrics subscriptions")
         .args(connection_args())
         .next_help_heading("Actions")
         .args([
-            flag("list", "List the subscriptions"),
-            flag("describe", "Show one subscription, or all"),
-            flag("alter", "Create a subscription, or change it"),
+            flag("list", "List subscriptions"),
+            flag("describe", "Describe one or all subscriptions"),
+            flag("alter", "Create or update a subscription"),
             flag("delete", "Delete a subscription"),
         ])
         .next_help_heading("Subscription")
         .args([
-            value("name", "NAME", "The subscription"),
-            flag("generate-name", "With --alter: create one under a new id"),
-            value("interval", "MS", "How often clients push, in milliseconds or as in 30s; empty for the default").long_help(
-                "How often clients push their metrics, in milliseconds or with a unit, as in 30s [default: 5 minutes]. An empty value goes \
-                 back to the default",
+            value("name", "NAME", "Subscription name"),
+            flag("generate-name", "With --alter: generate a unique name"),
+            value("interval", "MS", "Push interval, such as 30s").long_help(
+                "Push interval, in milliseconds or with a unit such as 30s [default: 5 minutes]. An empty value restores the default",
             ),
-            value("metrics", "PREFIX,...", "The beginnings of the metrics' names, such as org.apache.kafka.producer.")
-                .long_help("The beginnings of the metrics' names, such as org.apache.kafka.producer. ; '*' is all of them"),
-            value("match", "SELECTOR=REGEX,...", "Only the clients that match")
-                .long_help(format!("Only the clients that match all of these; the selectors are {}", args::listed(SELECTORS, "and"))),
-            flag("dry-run", "Check with the cluster what --alter or --delete would do, and change nothing"),
+            value("metrics", "PREFIX,...", "Metric name prefixes")
+                .long_help("Metric name prefixes, such as 'org.apache.kafka.producer.', or '*' for all metrics"),
+            value("match", "SELECTOR=REGEX,...", "Apply only to matching clients")
+                .long_help(format!("Apply only to clients that match all selectors. Valid selectors: {}", args::listed(SELECTORS, "and"))),
+            flag("dry-run", "Validate the change without applying it"),
         ])
         .after_help(
             "Examples:\n  \

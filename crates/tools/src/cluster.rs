@@ -82,40 +82,40 @@ const COMMANDS: Commands = Commands {
 
 fn command() -> Command {
     let [server, config] = connection_args();
-    let command = args::command("kafka-cluster", "Show a cluster's id and nodes; add, remove or rebalance brokers")
+    let command = args::command("kafka-cluster", "Inspect a cluster, and add, remove or rebalance brokers")
         .arg(COMMANDS.arg())
         .args([
-            value("id", "ID", "The node (-i); add-broker, drain, decommission and scrub take several, as in 4,5").alias("i"),
+            value("id", "ID", "Node ID (-i). add-broker, drain, decommission and scrub accept a list, such as 4,5").alias("i"),
             value(
                 "throttle",
                 "BYTES",
-                "The most bytes a second that each broker copies, such as 10m [default: 50m for rebalance, else no limit]",
+                "Bytes per second per broker, such as 10m. The default is 50m for rebalance, and otherwise unlimited",
             ),
-            flag("disable-rack-aware", "Do not look at the brokers' racks"),
-            flag("leaders-only", "Only even out the leaders, which copies nothing (rebalance)"),
-            value("exclude-topics", "REGEXES", "Topics that are healed but not evened out, as in 'logs,pinned-.*' (rebalance)"),
-            flag("continuous", "Keep running, and act whenever it is needed (rebalance)"),
-            value("heal-after", "DURATION", "How long --continuous waits before it replaces lost replicas [default: 15m]"),
-            value("even-after", "DURATION", "How long a skew must last before --continuous evens it out [default: 10m]"),
-            flag("dry-run", "Show what would be done, and do nothing"),
-            flag("force", "Also a broker that holds a last replica (unregister)"),
-            flag("include-fenced-brokers", "Also brokers that are registered but do not serve (list-endpoints)"),
+            flag("disable-rack-aware", "Ignore racks when placing replicas"),
+            flag("leaders-only", "Balance only leaders, without copying data (rebalance)"),
+            value("exclude-topics", "REGEXES", "Topics to repair but not balance, such as 'logs,pinned-.*' (rebalance)"),
+            flag("continuous", "Keep running and rebalance when needed (rebalance)"),
+            value("heal-after", "DURATION", "Delay before --continuous replaces lost replicas [default: 15m]"),
+            value("even-after", "DURATION", "Delay before --continuous corrects an imbalance [default: 10m]"),
+            flag("dry-run", "Preview the changes without applying them"),
+            flag("force", "Proceed even if the broker holds the last replica of a partition (unregister)"),
+            flag("include-fenced-brokers", "Include fenced brokers (list-endpoints)"),
         ])
         .args([server.alias("b"), bootstrap_controller().alias("C"), config.alias("c"), former_command_config("config")])
         .after_help(
             "Commands:\n  \
-             cluster-id             Show the cluster's id\n  \
-             list-endpoints         List the brokers, or with --bootstrap-controller the controllers\n  \
-             api-versions           Show which requests those nodes take, and at which versions\n  \
-             add-broker             Give a broker that runs its share of the replicas and leaders\n  \
-             drain                  Cordon a broker, and move all its replicas to the others\n  \
-             decommission           Drain a broker, wait until it has stopped, and unregister it\n  \
-             rebalance              Replace lost replicas, relieve full disks, and even out racks, leaders and load\n  \
-             balancer status        Show what the controller's balancer moves or advises, and why\n  \
-             balancer pause         Keep it from beginning moves, until 'balancer resume'\n  \
-             unregister             Forget a broker that will not come back\n  \
-             unregister-controller  Forget a controller that will not come back\n  \
-             scrub                  Have brokers verify every batch on their disks now, and repair the damage\n\n\
+             cluster-id             Show the cluster ID\n  \
+             list-endpoints         List brokers, or controllers (--bootstrap-controller)\n  \
+             api-versions           Show the API versions that the nodes support\n  \
+             add-broker             Move a share of replicas and leaders to a new broker\n  \
+             drain                  Cordon a broker and move all replicas off it\n  \
+             decommission           Drain a broker, wait for it to stop, and unregister it\n  \
+             rebalance              Replace lost replicas; balance disks, racks and load\n  \
+             balancer status        Show what the automatic balancer is doing\n  \
+             balancer pause         Pause the balancer until 'balancer resume'\n  \
+             unregister             Unregister a permanently removed broker\n  \
+             unregister-controller  Unregister a permanently removed controller\n  \
+             scrub                  Verify all data on disk and repair corruption\n\n\
              Examples:\n  \
              kafka-cluster cluster-id --bootstrap-server localhost:9092\n  \
              kafka-cluster add-broker --bootstrap-server localhost:9092 --id 4 --throttle 50m\n  \

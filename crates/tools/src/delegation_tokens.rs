@@ -36,17 +36,17 @@ fn command() -> Command {
         .args([
             flag("create", "Create a token"),
             flag("describe", "Show tokens"),
-            flag("renew", "Let a token live on"),
-            flag("expire", "End a token"),
+            flag("renew", "Renew a token"),
+            flag("expire", "Expire a token"),
         ])
         .next_help_heading("Tokens")
         .args([
-            optional_value("owner-principal", "PRINCIPAL", "Whose token it is, as in User:alice [default: the user who asks]"),
-            optional_value("renewer-principal", "PRINCIPAL", "With --create: who else may renew it; may be repeated"),
-            optional_value("max-life-time-period", "MS", "With --create: how long it may live; -1 is the brokers' default [default: -1]"),
-            optional_value("hmac", "HMAC", "With --renew and --expire: the token's secret, as --create shows it, or @FILE"),
-            optional_value("renew-time-period", "MS", "With --renew: for how long; -1 is the brokers' default [default: -1]"),
-            optional_value("expiry-time-period", "MS", "With --expire: after how long; -1 is at once"),
+            optional_value("owner-principal", "PRINCIPAL", "Token owner [default: the current user]. For example, User:alice"),
+            optional_value("renewer-principal", "PRINCIPAL", "With --create: who else may renew it. May be repeated"),
+            optional_value("max-life-time-period", "MS", "With --create: maximum lifetime [default: -1, the broker's setting]"),
+            optional_value("hmac", "HMAC", "HMAC of the token to renew or expire. Use @FILE to read it from a file"),
+            optional_value("renew-time-period", "MS", "With --renew: renewal period [default: -1, the broker's setting]"),
+            optional_value("expiry-time-period", "MS", "With --expire: delay, or -1 to expire now"),
         ])
         .after_help(
             "Examples:\n  \

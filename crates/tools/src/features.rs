@@ -37,26 +37,26 @@ const COMMANDS: Commands = Commands {
 };
 
 fn command() -> Command {
-    let command = args::command("kafka-features", "Show and change the levels of a cluster's features")
+    let command = args::command("kafka-features", "View and change cluster feature levels")
         .arg(COMMANDS.arg())
         .args([
-            value("feature", "FEATURE=LEVEL", "A feature and its level; with disable, its name alone. May be repeated"),
-            value("release-version", "RELEASE", "All features as in this release, such as 4.3 (upgrade, downgrade, version-mapping)"),
-            value("metadata", "RELEASE", "Only metadata.version as in this release; --feature metadata.version=LEVEL does the same"),
-            flag("unsafe", "Go back even where that may destroy metadata (downgrade, disable)"),
-            flag("dry-run", "Ask the cluster whether the change is possible, and change nothing"),
-            value("node-id", "ID", "The node to ask (describe)"),
+            value("feature", "FEATURE=LEVEL", "Feature and level to set. For disable, pass only the name; may be repeated"),
+            value("release-version", "RELEASE", "Use the levels of a release, such as 4.3. For upgrade, downgrade and version-mapping"),
+            value("metadata", "RELEASE", "Set only metadata.version. Same as --feature metadata.version=LEVEL"),
+            flag("unsafe", "Allow a downgrade that may lose metadata. For downgrade and disable"),
+            flag("dry-run", "Validate the change without applying it"),
+            value("node-id", "ID", "Node to query (describe)"),
         ])
         .args(connection_args())
         .arg(bootstrap_controller())
         .after_help(
             "Commands:\n  \
-             describe              Show the levels that nodes support, and those in use\n  \
-             upgrade               Raise levels\n  \
-             downgrade             Lower levels\n  \
-             disable               Lower levels to 0\n  \
-             version-mapping       Show the levels of a release; needs no cluster\n  \
-             feature-dependencies  Show what a level needs of other features; needs no cluster\n\n\
+             describe              Show supported and finalized feature levels\n  \
+             upgrade               Raise feature levels\n  \
+             downgrade             Lower feature levels\n  \
+             disable               Set feature levels to 0\n  \
+             version-mapping       Show the feature levels of a release (offline)\n  \
+             feature-dependencies  Show the dependencies of a feature level (offline)\n\n\
              Examples:\n  \
              kafka-features --bootstrap-server localhost:9092 describe\n  \
              kafka-features --bootstrap-server localhost:9092 upgrade --release-version 4.3 --dry-run",

@@ -35,24 +35,23 @@ pub(crate) const WORDS: [(&str, i64, OffsetSpec); 6] = [
 ];
 
 fn command() -> Command {
-    let command = args::command("kafka-get-offsets", "Show the offsets of partitions, now or at a point in time")
+    let command = args::command("kafka-get-offsets", "Show partition offsets, now or at a point in time")
         .args(connection_args())
         .next_help_heading("Partitions")
         .args([
-            value("topic", "TOPIC", "The topic, or a regular expression; may be repeated [default: all topics]"),
-            value("partitions", "N,...", "Only these partitions [default: all]"),
-            value("topic-partitions", "TOPIC:N,...", "Topics with their partitions, in place of the two above").long_help(
-                "Topics with their partitions, in place of the two above, as in t1:1,t2:0-3,t3,t4:5-,:-3. A topic may be a regular \
-                 expression, and without one all are meant. A range ends before its last number: 0-3 is 0, 1 and 2",
+            value("topic", "TOPIC", "Topic name or regular expression. May be repeated [default: all topics]"),
+            value("partitions", "N,...", "Partitions to show [default: all]"),
+            value("topic-partitions", "TOPIC:N,...", "Topics and partitions, such as t1:1,t2:0-3").long_help(
+                "Topics and partitions, such as t1:1,t2:0-3,t3,t4:5-,:-3. Replaces --topic and --partitions. A topic can be a \
+                 regular expression, or empty for all topics. Ranges exclude their end: 0-3 is 0, 1 and 2",
             ),
-            flag("exclude-internal-topics", "Leave out Kafka's own topics"),
+            flag("exclude-internal-topics", "Exclude internal topics"),
         ])
         .next_help_heading("Offsets")
-        .args([value("time", "TIME", "Which offset: latest, earliest, or that of a time [default: latest]").long_help(
-            "Which offset: latest (-1), earliest (-2), max-timestamp (-3: that of the record with the largest timestamp), \
-             earliest-local (-4), latest-tiered (-5) or earliest-pending-upload (-6); or that of the first record since a time: \
-             -2h, 2026-01-31, 2026-01-31T08:30:00 (UTC unless it ends in Z or an offset), or milliseconds since 1970 \
-             [default: latest]",
+        .args([value("time", "TIME", "latest (default), earliest, or a time such as -2h").long_help(
+            "Offset to look up: latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), latest-tiered (-5) or \
+             earliest-pending-upload (-6). A time selects the first record at or after it: -2h, 2026-01-31, 2026-01-31T08:30:00 \
+             (UTC unless it has an offset), or Unix milliseconds [default: latest]",
         )])
         .after_help(
             "Examples:\n  \

@@ -25,14 +25,14 @@ fn command() -> Command {
     let command = args::command("kafka-groups", "List groups of every type")
         .args(connection_args())
         .next_help_heading("Actions")
-        .args([flag("list", "List the groups")])
+        .args([flag("list", "List groups")])
         .next_help_heading("Which groups")
         .args([
-            value("group-type", "TYPE", "Only groups of this type: classic, consumer, share or streams"),
-            value("protocol", "PROTOCOL", "Only groups of this protocol, such as consumer or connect"),
-            flag("consumer", "Only groups of consumers: of type consumer, and classic ones whose protocol is consumer or empty"),
-            flag("share", "Only share groups"),
-            flag("streams", "Only streams groups"),
+            value("group-type", "TYPE", "Filter by type: classic, consumer, share or streams"),
+            value("protocol", "PROTOCOL", "Filter by protocol, such as consumer or connect"),
+            flag("consumer", "List only consumer groups. Includes classic groups whose protocol is consumer or empty"),
+            flag("share", "List only share groups"),
+            flag("streams", "List only streams groups"),
         ])
         .after_help(
             "Examples:\n  \

@@ -33,24 +33,22 @@ const TIMEOUT_MS: &str = "30000";
 const SCOPES: [&str; 3] = ["topic", "all-topic-partitions", "path-to-json-file"];
 
 fn command() -> Command {
-    let command = args::command("kafka-leader-election", "Elect leaders of partitions")
+    let command = args::command("kafka-leader-election", "Trigger partition leader elections")
         .args(connection_args())
         .arg(former_command_config("admin.config"))
         .args([
-            value(
-                "election-type",
-                "TYPE",
-                "preferred: the first replica, if it is in sync. unclean: any live replica, where there is no leader",
-            )
-            .long_help(
-                "preferred gives leadership back to a partition's first replica, if that is in sync. unclean is for partitions without a \
-                     leader: any live replica will do, and records that it lacks are lost",
+            value("election-type", "TYPE", "Election type: preferred or unclean").long_help(
+                "Election type. preferred elects the first replica if it is in sync. unclean elects any live replica of a partition \
+                 without a leader, and loses the records that this replica is missing",
             ),
-            value("topic", "TOPIC", "The topic"),
-            value("partition", "N", "With --topic: its partition [default: all]"),
-            flag("all-topic-partitions", "All partitions that need it"),
-            file("path-to-json-file", "The partitions in a file: {\"partitions\": [{\"topic\": \"orders\", \"partition\": 1}]}"),
-            flag("dry-run", "Only show what the election would be about"),
+            value("topic", "TOPIC", "Topic name"),
+            value("partition", "N", "With --topic: partition number [default: all]"),
+            flag("all-topic-partitions", "Select all eligible partitions"),
+            file(
+                "path-to-json-file",
+                "Read the partitions from a JSON file. Format: {\"partitions\": [{\"topic\": \"orders\", \"partition\": 1}]}",
+            ),
+            flag("dry-run", "Preview the changes without applying them"),
         ])
         .after_help(
             "Examples:\n  \

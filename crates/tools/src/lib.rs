@@ -273,6 +273,7 @@ const BUILT_IN: &[BuiltIn] = &[
     BuiltIn { command: environment::command, run: |session, words, _| environment::run(session, words) },
     BuiltIn { command: generate::completion_command, run: |session, words, _| generate::completion(session, words) },
     BuiltIn { command: generate::command, run: |session, words, it| generate::run(session, words, it.commands) },
+    BuiltIn { command: generate::install::command, run: |session, words, it| generate::install::run(session, words, it.commands) },
     BuiltIn { command: health::command, run: |session, words, _| health::run(session, words) },
     BuiltIn { command: links::command, run: |session, words, _| links::run(session, words) },
     BuiltIn { command: profile::command, run: |session, words, _| profile::run(session, words) },
@@ -303,9 +304,10 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
     if let [help, command, verb @ ..] = &args[..]
         && help == "help"
         && command != "--all"
-        && (verb.is_empty() || matches!(verb, [verb] if short::is_verb(command, verb)))
     {
-        args = args[1..].iter().cloned().chain(["--help".into()]).collect();
+        // Other subcommands share the help of their command.
+        let verb = verb.first().filter(|verb| short::is_verb(command, verb));
+        args = [command].into_iter().chain(verb).cloned().chain(["--help".into()]).collect();
     }
     let first = args.first().and_then(|word| word.to_str()).unwrap_or_default().to_owned();
     let rest: Vec<OsString> = args.into_iter().skip(1).collect();
@@ -316,7 +318,7 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
         return run(tool, format!("ottla {}", tool.noun()), Exit(2), rest).into();
     }
     if let Some(other) = others.iter().find(|other| (other.command)().get_name() == first) {
-        return (other.run)(rest);
+        return tool::server_help((other.command)(), &rest).map_or_else(|| (other.run)(rest), ExitCode::from);
     }
     // The built-in commands are included, because they have completions and man pages too.
     let described: Vec<OwnCommand> = others

@@ -28,13 +28,13 @@ pub(crate) const TOOL: Tool = Tool { name: "kafka-log-dirs", parser: Parser::Jop
 type Brokers = BTreeMap<i32, BTreeMap<String, LogDirDescription>>;
 
 fn command() -> Command {
-    let command = args::command("kafka-log-dirs", "Show how much the brokers keep in their log directories")
+    let command = args::command("kafka-log-dirs", "Show the disk usage of broker log directories")
         .args(connection_args())
         .next_help_heading("Directories")
         .args([
-            flag("describe", "Show the directories; there is nothing else to do, so it may be left out"),
-            value("broker-list", "ID,...", "Only these brokers [default: all]"),
-            value("topic-list", "TOPIC,...", "Only these topics [default: all]"),
+            flag("describe", "Describe log directories (the default)"),
+            value("broker-list", "ID,...", "Brokers to show [default: all]"),
+            value("topic-list", "TOPIC,...", "Topics to show [default: all]"),
         ])
         .after_help(
             "Examples:\n  \

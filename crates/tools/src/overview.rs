@@ -15,29 +15,29 @@ type Row = (&'static str, &'static str, &'static str);
 /// the next prompt.
 const EVERYDAY: &[(&str, &[Row])] = &[
     (
-        "Every day",
+        "Common commands",
         &[
-            ("topics", "List, create, describe, alter, delete", "kafka-topics"),
-            ("produce", "Send each line of input to a topic", "kafka-console-producer"),
-            ("consume", "Print a topic's records; -f follows", "kafka-console-consumer"),
-            ("lag", "Show how far groups are behind", "kafka-consumer-groups"),
-            ("groups", "List, describe, reset, delete", "kafka-consumer-groups"),
-            ("configs", "Get, set, unset", "kafka-configs"),
-            ("acls", "List, allow, deny, remove", "kafka-acls"),
-            ("browse", "Look through a cluster by keyboard, or in a browser by 'ottla ui'", ""),
+            ("topics", "Create, inspect and delete topics", "kafka-topics"),
+            ("produce", "Write records to a topic", "kafka-console-producer"),
+            ("consume", "Read records from a topic", "kafka-console-consumer"),
+            ("lag", "Show consumer group lag", "kafka-consumer-groups"),
+            ("groups", "Inspect groups and reset offsets", "kafka-consumer-groups"),
+            ("configs", "View and change configs", "kafka-configs"),
+            ("acls", "Manage access control lists", "kafka-acls"),
+            ("browse", "Browse a cluster in the terminal ('ottla ui' for the web console)", ""),
             ("copy", "Copy a topic to another topic, a cluster or a file", ""),
-            ("sql", "Query topics in SQL", "ksql"),
-            ("schemas", "List, register, compare and check the schemas of a registry", ""),
+            ("sql", "Query topics with SQL", "ksql"),
+            ("schemas", "Manage schemas in a Schema Registry", ""),
             ("connect", "Run Kafka Connect, or manage its connectors", ""),
         ],
     ),
     (
         "Brokers and clusters",
         &[
-            ("quickstart", "See a broker and the tools at work", ""),
-            ("serve", "Run a broker on this machine, where the commands above find it", ""),
-            ("profile", "Keep other clusters under names, and choose one", ""),
-            ("health", "Say what is wrong with a cluster, and what to do", ""),
+            ("quickstart", "Run a short demo on a temporary broker", ""),
+            ("serve", "Run a local broker, which the commands above use by default", ""),
+            ("profile", "Save and switch between cluster connections", ""),
+            ("health", "Check cluster health and suggest fixes", ""),
         ],
     ),
 ];
@@ -45,13 +45,13 @@ const EVERYDAY: &[(&str, &[Row])] = &[
 /// The commands of `ottla help --all` by subject, each list with the most used first. A command
 /// that is missing here is shown under [`OTHERS`].
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Every day", &["topics", "produce", "consume", "lag", "groups", "configs", "acls", "browse", "ui", "copy"]),
-    ("To begin", &["quickstart", "serve"]),
+    ("Common commands", &["topics", "produce", "consume", "lag", "groups", "configs", "acls", "browse", "ui", "copy"]),
+    ("Getting started", &["quickstart", "serve"]),
     ("Records", &["console-producer", "console-consumer", "console-share-consumer", "get-offsets", "delete-records"]),
     ("Topics and brokers", &["log-dirs", "reassign-partitions", "leader-election", "replica-verification", "client-metrics"]),
     ("Groups and transactions", &["consumer-groups", "share-groups", "streams-groups", "streams-application-reset", "transactions"]),
-    ("The cluster", &["health", "cluster", "restore", "features", "metadata-quorum", "broker-api-versions"]),
-    ("The Schema Registry", &["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]),
+    ("Cluster", &["health", "cluster", "restore", "features", "metadata-quorum", "broker-api-versions"]),
+    ("Schema Registry", &["schemas", "schema-registry", "schema-registry-start", "schema-registry-stop"]),
     (
         "Kafka Connect",
         &["connect", "connect-standalone", "connect-distributed", "connect-internal-topics", "mirror-maker", "connect-mirror-maker"],
@@ -69,9 +69,9 @@ const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Security", &["certificates", "delegation-tokens"]),
-    ("Nodes and their files", &["server-start", "server-stop", "environment", "storage", "check", "dump-log", "metadata-shell"]),
+    ("Servers and storage", &["server-start", "server-stop", "environment", "storage", "check", "dump-log", "metadata-shell"]),
     (
-        "Measuring and testing",
+        "Benchmarks and tests",
         &[
             "producer-perf-test",
             "consumer-perf-test",
@@ -84,7 +84,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "client-compatibility",
         ],
     ),
-    ("Your shell", &["profile", "completion", "links", "run-class"]),
+    ("Setup", &["profile", "completion", "install-man", "links", "run-class"]),
 ];
 const OTHERS: &str = "Other commands";
 
@@ -94,6 +94,7 @@ const SYNONYMS: &[(&[&str], &str)] = &[
     (&["producer", "send", "write"], "produce"),
     (&["create"], "topics create"),
     (&["describe"], "topics describe"),
+    (&["man", "manpages"], "install-man"),
     (&["tui"], "browse"),
     (&["web", "gui", "dashboard"], "ui"),
     (&["cp", "clone", "mirror"], "copy"),
@@ -124,7 +125,7 @@ pub(super) fn print_everyday(session: &mut Session, commands: &[(String, String)
     };
     let groups: Vec<Group> = EVERYDAY.iter().map(|(title, rows)| (*title, rows.iter().filter_map(row).collect())).collect();
     print(session, &groups)?;
-    writeln!(session.out, "'ottla help COMMAND' explains a command. 'ottla help --all' lists all {}.", commands.len())
+    writeln!(session.out, "Run 'ottla COMMAND -h' for help, or 'ottla help --all' for all {} commands.", commands.len())
 }
 
 /// Prints all commands, which are given as name and purpose.
@@ -134,8 +135,8 @@ pub(super) fn print_all(session: &mut Session, commands: &[(String, String)]) ->
     let mut groups: Vec<Group> = GROUPS.iter().map(|(title, names)| (*title, named(names))).collect();
     groups.push((OTHERS, rows().filter(|(name, _)| !GROUPS.iter().any(|(_, names)| names.contains(name))).collect()));
     print(session, &groups)?;
-    writeln!(session.out, "\n'ottla help COMMAND' explains a command. 'ottla links' makes the tools")?;
-    writeln!(session.out, "available under Kafka's own names, such as kafka-topics.")
+    writeln!(session.out, "\nRun 'ottla COMMAND -h' for help on a command. Run 'ottla links DIR' to install")?;
+    writeln!(session.out, "the tools under their Kafka names, such as kafka-topics.")
 }
 
 fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {

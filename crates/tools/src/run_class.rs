@@ -76,8 +76,8 @@ const GONE: &[(&str, &str)] = &[
 const WITHOUT_EFFECT: [&str; 4] = ["-X", "-Dlog4j", "-Dkafka.logs.dir=", "-Dcom.sun.management.jmxremote"];
 
 fn command() -> Command {
-    let command = args::command("kafka-run-class", "Run a tool by the name of its class in Kafka")
-        .arg(Arg::new("class").value_name("CLASS").num_args(0..).help("The class, and after it the options of its tool"))
+    let command = args::command("kafka-run-class", "Run a tool by its Kafka class name")
+        .arg(Arg::new("class").value_name("CLASS").num_args(0..).help("Class name, followed by the tool's options"))
         .after_help("Example:\n  kafka-run-class kafka.tools.GetOffsetShell --bootstrap-server localhost:9092");
     args::with_general_args(command)
 }

@@ -4,6 +4,8 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 
 use clap::Command;
+use clap::error::ErrorKind;
+use ottla_cli::help::{Page, compatible_help, wants_summary};
 use ottla_cli::tool::{Parser, Tool};
 
 use crate::args::{self, Options};
@@ -33,8 +35,11 @@ pub(crate) fn parse_and_run(
     let asks_nothing = words.is_empty() && !(by_argparse && takes_words) && tool.parser != Parser::JoptWithRequired;
     if options.has("help") || (session.compat() && asks_nothing) {
         let is_success = (takes_words || words.is_empty()) && tool.parser != Parser::Argparse4jOrFail;
-        let exit = help(session, command, by_argparse, is_success)?;
-        if !session.compat() {
+        if session.compat() {
+            return compatible_help(session, command, by_argparse, is_success);
+        }
+        let exit = help(session, command, &words)?;
+        if !wants_summary(&words) {
             after_help(session, tool)?;
         }
         return Ok(exit);
@@ -95,13 +100,25 @@ pub(crate) fn parse_own(session: &mut Session, command: Command, words: &[OsStri
     let options = Options::parse_among(other_tools, command.clone(), &words, false)?;
     session.choose(&options);
     if options.has("help") {
-        help(session, command, true, true)?;
+        help(session, command, &words)?;
     } else if options.has("version") {
         version(session)?;
     } else {
         return Ok(Some(options));
     }
     Ok(None)
+}
+
+/// Answers `-h` and `--help` for the servers that parse their arguments with plain clap, so that
+/// their help looks like that of the tools. Returns `None` for any other call.
+pub(crate) fn server_help(command: Command, words: &[OsString]) -> Option<Exit> {
+    if command.is_disable_help_flag_set() || !Page::exists(&command) {
+        return None;
+    }
+    command.clone().no_binary_name(true).try_get_matches_from(words).err().filter(|error| error.kind() == ErrorKind::DisplayHelp)?;
+    let mut session = Session::of_process(format!("ottla {}", command.get_name()), Exit(2));
+    let result = help(&mut session, command, words);
+    Some(session.conclude(result))
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ mod get_offsets;
 mod groups;
 mod guesses;
 mod health;
+mod help;
 mod leader_election;
 mod levels;
 mod log_dirs;

@@ -105,7 +105,7 @@ async fn the_everyday_commands_fit_on_one_screen() {
     assert_fits(&overview, 80);
     // The last line of the screen is for the prompt.
     assert!(overview.lines().count() < 24, "{overview}");
-    assert!(overview.contains("\nEvery day:\n  topics ") && overview.contains("'ottla help --all'"), "{overview}");
+    assert!(overview.contains("\nCommon commands:\n  topics ") && overview.contains("'ottla help --all'"), "{overview}");
     let commands = commands_in(&overview);
     assert!(
         ["quickstart", "serve", "produce", "consume", "lag", "sql", "connect", "schemas"].iter().all(|name| commands.contains(name)),
@@ -121,7 +121,7 @@ async fn the_everyday_commands_fit_on_one_screen() {
 async fn the_long_overview_has_every_command_once() {
     let overview = shown("ottla help --all", 80).await;
     assert_fits(&overview, 80);
-    assert!(overview.contains("\nTo begin:\n  quickstart ") && !overview.contains("Other commands"), "{overview}");
+    assert!(overview.contains("\nGetting started:\n  quickstart ") && !overview.contains("Other commands"), "{overview}");
     let tools = tools();
     let mut expected =
         vec!["certificates", "check", "completion", "copy", "environment", "health", "links", "profile", "quickstart", "serve"];
@@ -136,12 +136,12 @@ async fn the_long_overview_has_every_command_once() {
         "mirror-maker",
     ]);
     expected.extend(["sql", "ksql", "ksql-server-start", "ksql-server-stop", "ksql-test-runner", "run-ksql-test"]);
-    expected.extend(["produce", "consume", "lag", "browse", "ui", "restore"]);
+    expected.extend(["produce", "consume", "lag", "browse", "ui", "restore", "install-man"]);
     expected.sort_unstable();
     let mut commands = commands_in(&overview);
     commands.sort_unstable();
     assert_eq!(commands, expected);
-    assert!(shown("ottla --help", 80).await.contains(&format!("lists all {}.", commands.len())));
+    assert!(shown("ottla --help", 80).await.contains(&format!("for all {} commands.", commands.len())));
     assert_eq!(shown("ottla --help --all", 80).await, overview);
 }
 

@@ -121,7 +121,7 @@ async fn mistakes_are_told_in_the_form_that_was_typed() {
         ("topics orders", "unknown command 'orders'; choose list, create, describe, alter or delete"),
         ("topics create", "ottla topics create: TOPIC is missing"),
         ("topics delete ", "TOPIC is empty; is a variable unset?"),
-        ("topics create -x", "unknown option -x; a name that begins with '-' goes after '--'"),
+        ("topics create -xy", "unknown option -x; put '--' before a name that starts with '-'"),
         ("topics -q create u -p 3 --frobnicate", "ottla topics create: unknown option --frobnicate"),
         ("topics create t --delete", "--delete cannot be used with 'create'"),
         ("topics delete t --partitions 2", "--partitions cannot be used with 'delete'; it is an option of 'ottla topics create'"),

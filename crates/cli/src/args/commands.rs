@@ -29,7 +29,7 @@ impl Commands {
 
     /// Defines the argument that selects the command.
     pub fn arg(&self) -> Arg {
-        Arg::new("command").value_name("COMMAND").value_parser(PossibleValuesParser::new(self.names())).help("What to do")
+        Arg::new("command").value_name("COMMAND").value_parser(PossibleValuesParser::new(self.names())).help("Command to run")
     }
 
     /// Returns the name of the command that was typed. Returns an error if there is no command or

@@ -6,6 +6,36 @@ use clap::Command;
 
 use crate::exit::Usage;
 
+const DASHED_NAME: &str = "put '--' before a name that starts with '-'";
+
+/// Letters that users know from kcat, rpk, jq and kubectl, each with a flag and the hint for the
+/// commands that have that flag.
+const HINTS: &[(char, &str, &str)] = &[
+    ('X', "command-config", "put client properties in a file and pass it with --command-config FILE"),
+    ('F', "command-config", "use --command-config FILE for client properties"),
+    ('r', "raw-output", "use --raw-output to print strings without quotes, or --include REGEX to match topics"),
+    ('r', "replica-assignment", "use kafka-reassign-partitions --replication-factor N to change the replication factor"),
+    ('o', "output", "use --output FORMAT, such as --output json"),
+    ('J', "output", "use --output json"),
+    ('c', "max-messages", "use -n COUNT to limit the number of records"),
+    ('e', "follow", "the command exits at the end of the topic unless you pass --follow"),
+    ('K', "format", "use --format '%k:%s' for a key and a value"),
+];
+
+/// Returns the end of the error for an unknown letter, which begins `word`. It may be empty.
+fn hint(command: &Command, letter: char, word: &str) -> String {
+    let flags = || command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(|arg| arg.get_long());
+    if let Some((.., hint)) = HINTS.iter().find(|(known, flag, _)| *known == letter && flags().any(|long| long == *flag)) {
+        return format!("; {hint}");
+    }
+    let similar: Vec<String> = flags().filter(|long| long.starts_with(&word.to_lowercase())).map(|long| format!("--{long}")).collect();
+    match similar.len() {
+        1..=3 => format!("; did you mean {}?", super::listed(similar, "or")),
+        0 if word.chars().count() > 1 => format!("; {DASHED_NAME}"),
+        _ => String::new(),
+    }
+}
+
 /// Returns the word with its first letter spelt out, and the letters that remain as another word.
 /// Returns `None` if the word is not a flag of one letter.
 pub(super) fn spelt_out(command: &Command, word: &str) -> Result<Option<(String, Option<String>)>, Usage> {
@@ -17,7 +47,7 @@ pub(super) fn spelt_out(command: &Command, word: &str) -> Result<Option<(String,
         return Ok(None);
     }
     let Some(arg) = command.get_arguments().find(|arg| arg.get_short() == Some(letter)) else {
-        return Err(Usage(format!("unknown option -{letter}; a name that begins with '-' goes after '--'")));
+        return Err(Usage(format!("unknown option -{letter}{}", hint(command, letter, body))));
     };
     let (long, rest) = (arg.get_long().unwrap_or_default(), &body[letter.len_utf8()..]);
     Ok(Some(if rest.is_empty() || rest.starts_with('=') {
@@ -27,6 +57,6 @@ pub(super) fn spelt_out(command: &Command, word: &str) -> Result<Option<(String,
     } else if rest.starts_with(|next: char| next.is_ascii_alphabetic()) {
         (format!("--{long}"), Some(format!("-{rest}")))
     } else {
-        return Err(Usage(format!("-{letter} takes no value; a name that begins with '-' goes after '--'")));
+        return Err(Usage(format!("-{letter} takes no value; {DASHED_NAME}")));
     }))
 }

@@ -39,7 +39,7 @@ fn exactly<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
 /// Returns the argument whose name begins with `name`, if there is exactly one.
 fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) -> Result<&'a Arg, Usage> {
     if name.is_empty() {
-        return Err(Usage::new("'--=' names no option"));
+        return Err(Usage::new("missing option name in '--='"));
     }
     let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| longs(arg).any(|long| long.starts_with(name))).collect();
     // A short command hides the flags of its tool that do not go with its verb.

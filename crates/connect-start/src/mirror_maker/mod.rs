@@ -37,23 +37,17 @@ const LOGGER: &str = "ottla_connector_mirror::maker";
 /// Returns the command line of `ottla mirror-maker`.
 pub fn command() -> Command {
     let file = Arg::new("mirror-file").value_name("FILE").num_args(0..).value_hint(ValueHint::FilePath);
-    let command = args::command("mirror-maker", "Copy topics and the offsets of groups between clusters, continuously")
+    let command = args::command("mirror-maker", "Replicate topics and group offsets between clusters")
         .override_usage("ottla mirror-maker FILE [--clusters ALIAS...]")
-        .arg(file.help("The properties of the clusters and flows, as for MirrorMaker 2"))
+        .arg(file.help("MirrorMaker 2 properties file"))
         .args([
-            values("clusters", "ALIAS", "Run only the flows to these clusters"),
-            value("override", "KEY=VALUE", "Set one property, over the file; may be repeated"),
-            value("log-format", "FORMAT", "Write log messages as lines of text (the default) or as one JSON object a line")
-                .value_parser(["text", "json"]),
-            flag("until-stdin-ends", "Stop when standard input ends: then it does not outlive the program that started it"),
+            values("clusters", "ALIAS", "Replicate only to these clusters"),
+            value("override", "KEY=VALUE", "Override a property from the file. May be repeated"),
+            value("log-format", "FORMAT", "Log format [default: text]").value_parser(["text", "json"]),
+            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together with a parent process"),
         ])
         .after_help(
-            "It runs until SIGTERM or Ctrl-C. The smallest file is:\n  \
-             clusters=A,B\n  \
-             A.bootstrap.servers=localhost:9092\n  \
-             B.bootstrap.servers=localhost:9192\n  \
-             A->B.enabled=true\n\n\
-             Examples:\n  \
+            "Examples:\n  \
              ottla mirror-maker mm2.properties\n  \
              ottla mirror-maker mm2.properties --clusters B",
         );
@@ -74,7 +68,7 @@ fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> any
     let like_kafka = session.compat();
     session.choose(&options);
     if options.has("help") {
-        return help(session, command(), true, true);
+        return help(session, command(), options.typed());
     }
     if options.has("version") {
         return version(session);

@@ -25,46 +25,49 @@ use crate::session::Session;
 const GROUP: &str = "console-share-consumer";
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-console-share-consumer", "Read records of a topic as a member of a share group and print them")
+    let command = args::command("kafka-console-share-consumer", "Read records from a topic in a share group")
         .args(connection_args())
         .args([
-            value("command-property", "NAME=VALUE", "A property of the consumer, which overrides --command-config; may be repeated"),
-            value("consumer-property", "NAME=VALUE", "Former name of --command-property").hide(true),
-            file("consumer-config", "Former name of --command-config").hide(true),
+            value("command-property", "NAME=VALUE", "Set a consumer property. Overrides --command-config; may be repeated"),
+            value("consumer-property", "NAME=VALUE", "Deprecated alias for --command-property").hide(true),
+            file("consumer-config", "Deprecated alias for --command-config").hide(true),
         ])
         .mut_args(|arg| arg.help_heading("Connection"))
-        .next_help_heading("What to read")
+        .next_help_heading("Source")
         .args([
-            value("topic", "TOPIC", "The topic"),
-            value("group", "GROUP", "The share group [default: console-share-consumer]").long_help(
-                "The share group [default: console-share-consumer]. Its members read the same partitions, and each record goes to one of them. \
-                 A new group starts at the end of the topic, unless its configuration share.auto.offset.reset says earliest",
+            value("topic", "TOPIC", "Topic name"),
+            value("group", "GROUP", "Share group ID [default: console-share-consumer]").long_help(
+                "Share group ID [default: console-share-consumer]. Each record is delivered to one member. A new group starts at \
+                 the end of the topic unless its share.auto.offset.reset config is earliest",
             ),
         ])
-        .next_help_heading("What becomes of the records")
+        .next_help_heading("Acknowledgement")
         .args([
-            flag("reject", "Reject the records that are printed, so that the group does not get them again [default: accept them]"),
-            flag("release", "Release the records that are printed, so that the group gets them again; that uses up one of their deliveries"),
-            flag("reject-message-on-error", "Reject a record that cannot be printed, and go on"),
+            flag("reject", "Reject records instead of accepting them. They are not delivered again"),
+            flag("release", "Release records for redelivery. This counts as a delivery attempt"),
+            flag("reject-message-on-error", "Reject records that cannot be formatted, and continue"),
         ])
-        .next_help_heading("Where to end")
-        .args([value("max-messages", "N", "End after this many records"), value("timeout-ms", "MS", "End when no record has come for this long")])
+        .next_help_heading("Limits")
+        .args([
+            value("max-messages", "N", "Exit after this many records"),
+            value("timeout-ms", "MS", "Exit if no record arrives for this long"),
+        ])
         .args(filter::args().into_iter().chain(search::args()).map(|arg| arg.hide(true)))
-        .next_help_heading("How to print")
+        .next_help_heading("Formatting")
         .args([
-            value("format", "TEMPLATE", "What to print of a record, as with kafka-console-consumer: '%t [%p] %o: %k = %s\\n'"),
-            value("formatter-property", "NAME=VALUE", "A property of the formatter; may be repeated").long_help(
-                "A property of the formatter, as with kafka-console-consumer; may be repeated. print.delivery=true prints how often a record \
-                 has been delivered",
+            value("format", "TEMPLATE", "Output template. Works as in kafka-console-consumer: '%t [%p] %o: %k = %s\\n'"),
+            value("formatter-property", "NAME=VALUE", "Set a formatter property").long_help(
+                "Set a formatter property, as in kafka-console-consumer. May be repeated. Use print.delivery=true to print the \
+                 delivery count",
             ),
-            value("property", "NAME=VALUE", "Former name of --formatter-property").hide(true),
+            value("property", "NAME=VALUE", "Deprecated alias for --formatter-property").hide(true),
             file("formatter-config", "Properties file for the formatter; --formatter-property overrides it"),
-            value("formatter", "CLASS", "What prints the records [default: DefaultMessageFormatter]")
-                .long_help(format!("What prints the records [default: DefaultMessageFormatter]. Others: {}", formatter::names())),
-            value("key-deserializer", "CLASS", "How to read keys, such as long, string, hex or base64"),
-            value("value-deserializer", "CLASS", "How to read values, such as long, string, hex or base64")
-                .long_help(format!("How to read values: {}", deserializer::names())),
-            value("headers-deserializer", "CLASS", "How to read the values of headers, such as hex or base64"),
+            value("formatter", "CLASS", "Formatter class [default: DefaultMessageFormatter]")
+                .long_help(format!("Formatter class [default: DefaultMessageFormatter]. Others: {}", formatter::names())),
+            value("key-deserializer", "CLASS", "Key deserializer, such as long, string, hex or base64"),
+            value("value-deserializer", "CLASS", "Value deserializer, such as long, string, hex or base64")
+                .long_help(format!("Value deserializer: {}", deserializer::names())),
+            value("headers-deserializer", "CLASS", "Header value deserializer, such as hex or base64"),
             flag("enable-systest-events", "Print shutdown_complete at the end").hide(true),
         ])
         .next_help_heading("Schemas")
@@ -74,7 +77,7 @@ pub(super) fn command() -> Command {
              kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers\n  \
              kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers --max-messages 1 --release\n  \
              kafka-console-share-consumer --bootstrap-server localhost:9092 --topic jobs --group workers --format '%k %s\\n'\n\n\
-             To look at records without taking them from the group, use kafka-console-consumer.",
+             To read records without affecting the group, use kafka-console-consumer.",
         );
     args::with_general_args(command)
 }

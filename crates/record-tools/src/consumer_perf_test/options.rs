@@ -22,29 +22,29 @@ pub(crate) const REPORTING_INTERVAL_MS: i64 = 5000;
 pub(crate) const DATE_FORMAT: &str = "yyyy-MM-dd HH:mm:ss:SSS";
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-consumer-perf-test", "Measure how many records a second a consumer reads")
+    let command = args::command("kafka-consumer-perf-test", "Measure consumer throughput")
         .args(connection_args())
         .next_help_heading("Test")
         .args([
-            value("topic", "TOPIC", "The topic to read"),
-            value("include", "REGEX", "The topics to read, instead of --topic"),
-            value("num-records", "N", "How many records to read"),
-            optional_value("timeout", "MS", "End when no record has come for this long [default: 10000]"),
-            flag("from-latest", "Start after the last record, if the group has no offsets yet [default: at the first]"),
-            flag("show-detailed-stats", "Print a line every --reporting-interval instead of one at the end"),
-            value("reporting-interval", "MS", "How often to print figures [default: 5000]"),
-            flag("hide-header", "Leave out the line with the names of the columns"),
-            value("date-format", "PATTERN", "How to print times, as Java's SimpleDateFormat [default: yyyy-MM-dd HH:mm:ss:SSS]"),
-            flag("print-metrics", "Print the totals under the names of Kafka's metrics at the end"),
-            value("messages", "N", "Former name of --num-records").hide(true),
+            value("topic", "TOPIC", "Topic to read from"),
+            value("include", "REGEX", "Read all topics that match a regular expression"),
+            value("num-records", "N", "Number of records to read"),
+            optional_value("timeout", "MS", "Exit if no record arrives for this long. The default is 10000"),
+            flag("from-latest", "Start at the end of the topic. Applies only if the group has no committed offsets"),
+            flag("show-detailed-stats", "Report at every interval. Replaces the final summary; see --reporting-interval"),
+            value("reporting-interval", "MS", "Interval between reports [default: 5000]"),
+            flag("hide-header", "Omit the header row"),
+            value("date-format", "PATTERN", "Timestamp format, as a Java SimpleDateFormat pattern [default: yyyy-MM-dd HH:mm:ss:SSS]"),
+            flag("print-metrics", "Print client metrics at the end"),
+            value("messages", "N", "Deprecated alias for --num-records").hide(true),
         ])
         .next_help_heading("Consumer")
         .args([
-            value("group", "GROUP", "The group to read in [default: a new one]"),
-            value("fetch-size", "BYTES", "How much of a partition to fetch at once (max.partition.fetch.bytes) [default: 1048576]"),
-            value("socket-buffer-size", "BYTES", "The receive buffer of the sockets (receive.buffer.bytes) [default: 2097152]"),
-            value("command-property", "NAME=VALUE", "A property of the consumer, which overrides --command-config; may be repeated"),
-            file("consumer.config", "Former name of --command-config").hide(true),
+            value("group", "GROUP", "Consumer group ID [default: a new group]"),
+            value("fetch-size", "BYTES", "Maximum bytes per partition in a fetch (max.partition.fetch.bytes) [default: 1048576]"),
+            value("socket-buffer-size", "BYTES", "Socket receive buffer size (receive.buffer.bytes) [default: 2097152]"),
+            value("command-property", "NAME=VALUE", "Set a consumer property. Overrides --command-config; may be repeated"),
+            file("consumer.config", "Deprecated alias for --command-config").hide(true),
         ])
         .after_help(
             "Examples:\n  \

@@ -34,29 +34,28 @@ const MAX_MESSAGE_SIZE: i32 = 5 * 1024 * 1024;
 
 fn command() -> Command {
     with_general_args(
-        args::command("dump-log", "Show what is in the files of a log: segments, indexes, snapshots").args([
-            value("files", "FILE,...", "The files: .log, .index, .timeindex, .txnindex, .snapshot, .checkpoint")
+        args::command("dump-log", "Print the contents of log segments, indexes and snapshots").args([
+            value("files", "FILE,...", "Files to dump. Supports .log, .index, .timeindex, .txnindex, .snapshot and .checkpoint")
                 .value_hint(clap::ValueHint::FilePath),
-            flag("print-data-log", "Print the records' keys and values too; every decoder implies it"),
-            flag("deep-iteration", "List the records of each batch; --print-data-log implies it"),
-            flag("skip-record-metadata", "Of each record print only what is in it; leaves control records out"),
-            value("max-bytes", "BYTES", "Read only so many bytes of each .log file"),
-            flag("verify-index-only", "Compare an index with its log without printing it"),
-            flag("index-sanity-check", "Check an index as a broker does when it starts, without printing it"),
-            value("max-message-size", "BYTES", "The largest batch that is looked for at an index entry [default: 5242880]"),
+            flag("print-data-log", "Print keys and values. Implied by any decoder option"),
+            flag("deep-iteration", "List the records in each batch. Implied by --print-data-log"),
+            flag("skip-record-metadata", "Omit record metadata and control records"),
+            value("max-bytes", "BYTES", "Maximum bytes to read from each .log file"),
+            flag("verify-index-only", "Verify an index without printing it"),
+            flag("index-sanity-check", "Run the broker's startup check on an index without printing it"),
+            value("max-message-size", "BYTES", "Maximum batch size when verifying an index [default: 5242880]"),
             optional_value(
                 "key-decoder-class",
                 "CLASS",
-                "How keys are read: StringDecoder (the default), IntegerDecoder, LongDecoder, DefaultDecoder",
+                "Key decoder: StringDecoder (the default), IntegerDecoder, LongDecoder or DefaultDecoder",
             )
             .help_heading("Decoders"),
-            optional_value("value-decoder-class", "CLASS", "How values are read, as --key-decoder-class").help_heading("Decoders"),
-            flag("offsets-decoder", "The log is of __consumer_offsets").help_heading("Decoders"),
-            flag("transaction-log-decoder", "The log is of __transaction_state").help_heading("Decoders"),
-            flag("share-group-state-decoder", "The log is of __share_group_state").help_heading("Decoders"),
-            flag("cluster-metadata-decoder", "The log is of __cluster_metadata, or the file is one of its snapshots")
-                .help_heading("Decoders"),
-            flag("remote-log-metadata-decoder", "The log is of __remote_log_metadata").help_heading("Decoders"),
+            optional_value("value-decoder-class", "CLASS", "Value decoder; see --key-decoder-class").help_heading("Decoders"),
+            flag("offsets-decoder", "Decode __consumer_offsets records").help_heading("Decoders"),
+            flag("transaction-log-decoder", "Decode __transaction_state records").help_heading("Decoders"),
+            flag("share-group-state-decoder", "Decode __share_group_state records").help_heading("Decoders"),
+            flag("cluster-metadata-decoder", "Decode __cluster_metadata records or snapshots").help_heading("Decoders"),
+            flag("remote-log-metadata-decoder", "Decode __remote_log_metadata records").help_heading("Decoders"),
         ]),
     )
 }

@@ -18,22 +18,22 @@ use crate::session::Session;
 const REQUIRED: [&str; 5] = ["bootstrap-server", "topic", "num-records", "producer-acks", "record-size"];
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-e2e-latency", "Measure how long a record takes from a producer to a consumer, one at a time")
-        .arg(Arg::new("words").hide(true).num_args(0..).help("Former arguments: servers, topic, records, acks, size, configuration"))
+    let command = args::command("kafka-e2e-latency", "Measure end-to-end latency from producer to consumer")
+        .arg(Arg::new("words").hide(true).num_args(0..).help("Deprecated form: servers, topic, records, acks, size, config file"))
         .args(connection_args())
         .next_help_heading("Test")
         .args([
-            value("topic", "TOPIC", "The topic to send to and read from; it is created if it does not exist"),
-            value("num-records", "N", "How many records to send"),
-            value("producer-acks", "ACKS", "Which replicas must have a record before it counts as sent: 1 (the leader) or all"),
+            value("topic", "TOPIC", "Topic to use, created if missing"),
+            value("num-records", "N", "Number of records to send"),
+            value("producer-acks", "ACKS", "Required acknowledgements: 1 or all"),
         ])
         .next_help_heading("Records")
         .args([
-            value("record-size", "BYTES", "The size of a record's value"),
-            optional_value("record-key-size", "BYTES", "The size of its key [default: 0]"),
-            optional_value("num-headers", "N", "How many headers it has [default: 0]"),
-            optional_value("record-header-key-size", "BYTES", "The size of a header's key [default: 0]"),
-            optional_value("record-header-size", "BYTES", "The size of a header's value; -1 for null [default: 0]"),
+            value("record-size", "BYTES", "Value size"),
+            optional_value("record-key-size", "BYTES", "Key size [default: 0]"),
+            optional_value("num-headers", "N", "Headers per record [default: 0]"),
+            optional_value("record-header-key-size", "BYTES", "Header key size [default: 0]"),
+            optional_value("record-header-size", "BYTES", "Header value size [default: 0]. Use -1 for null"),
         ])
         .after_help(
             "Examples:\n  \

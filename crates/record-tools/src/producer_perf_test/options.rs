@@ -29,40 +29,40 @@ const REPORTING_INTERVAL_MS: i64 = 5000;
 const PAYLOADS: [&str; 3] = ["record-size", "payload-file", "payload-monotonic"];
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-producer-perf-test", "Measure how many records a second a producer sends, and how long they take")
+    let command = args::command("kafka-producer-perf-test", "Measure producer throughput and latency")
         .args(connection_args())
         .next_help_heading("Test")
         .args([
-            value("topic", "TOPIC", "The topic to send to"),
-            value("num-records", "N", "How many records to send"),
-            value("throughput", "RECORDS/S", "How many to send a second; -1: as many as possible [default: -1]").long_help(
-                "How many to send a second; -1: as many as possible [default: -1]. At a fixed rate a record's latency counts from when \
-                 it was due, so that records held up by a slow one count as slow too (coordinated omission); with KAFKA_CLI_COMPAT=4.3, \
-                 as in Kafka's tool, from when it was sent",
+            value("topic", "TOPIC", "Topic to write to"),
+            value("num-records", "N", "Number of records to send"),
+            value("throughput", "RECORDS/S", "Records per second [default: -1, unlimited]").long_help(
+                "Records per second [default: -1, unlimited]. At a fixed rate, latency is measured from the scheduled send time to \
+                 avoid coordinated omission. With KAFKA_CLI_COMPAT=4.3, it is measured from the actual send time, as in Apache \
+                 Kafka",
             ),
-            value("warmup-records", "N", "How many records to send first, which a second summary leaves out [default: 0]"),
-            value("reporting-interval", "MS", "How often to print figures [default: 5000]"),
-            flag("print-metrics", "Print the totals under the names of Kafka's metrics at the end"),
+            value("warmup-records", "N", "Number of warmup records [default: 0]. They are excluded from the steady-state summary"),
+            value("reporting-interval", "MS", "Interval between reports [default: 5000]"),
+            flag("print-metrics", "Print client metrics at the end"),
         ])
         .next_help_heading("Records")
         .args([
-            value("record-size", "BYTES", "Send this many random letters in each record"),
-            file("payload-file", "Send records drawn at random from this file"),
-            value("payload-delimiter", "REGEX", "What separates the records in the file [default: end of line]"),
-            flag("payload-monotonic", "Send numbers, from 0"),
-            value("record-key-size", "BYTES", "Add a key of this many random letters [default: no key]"),
-            value("key-distribution", "KIND", "Use the numbers below --record-key-range as keys, in turn or at random [default: none]")
+            value("record-size", "BYTES", "Send random values of this size"),
+            file("payload-file", "Pick values at random from a file"),
+            value("payload-delimiter", "REGEX", "Record delimiter in the payload file [default: newline]"),
+            flag("payload-monotonic", "Send increasing integers, starting at 0"),
+            value("record-key-size", "BYTES", "Add random keys of this size [default: no key]"),
+            value("key-distribution", "KIND", "Use sequential or random integer keys below --record-key-range [default: none]")
                 .value_parser(["none", "range", "random"]),
-            value("record-key-range", "N", "How many different keys --key-distribution uses"),
-            value("random-seed", "N", "The seed of random values and keys; the same seed sends the same records [default: 0]"),
+            value("record-key-range", "N", "Number of distinct keys for --key-distribution"),
+            value("random-seed", "N", "Seed for random keys and values [default: 0]"),
         ])
         .next_help_heading("Producer")
         .args([
-            values("command-property", "NAME=VALUE", "Properties of the producer, which override --command-config, such as acks=1 linger.ms=10"),
-            value("transactional-id", "ID", "Send in transactions with this id"),
-            value("transaction-duration-ms", "MS", "Send in transactions and commit this often [default: 3000]"),
-            values("producer-props", "NAME=VALUE", "Former name of --command-property").hide(true),
-            file("producer.config", "Former name of --command-config").hide(true),
+            values("command-property", "NAME=VALUE", "Set producer properties, such as acks=1. Overrides --command-config"),
+            value("transactional-id", "ID", "Use transactions with this transactional ID"),
+            value("transaction-duration-ms", "MS", "Use transactions and commit at this interval [default: 3000]"),
+            values("producer-props", "NAME=VALUE", "Deprecated alias for --command-property").hide(true),
+            file("producer.config", "Deprecated alias for --command-config").hide(true),
         ])
         .after_help(
             "Examples:\n  \

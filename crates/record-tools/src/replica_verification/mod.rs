@@ -42,23 +42,23 @@ pub const TOOL: Tool = Tool { name: "kafka-replica-verification", parser: Parser
 const PAUSE: Duration = Duration::from_millis(100);
 
 fn command() -> Command {
-    let command = args::command("kafka-replica-verification", "Compare the replicas of partitions, record batch by record batch")
+    let command = args::command("kafka-replica-verification", "Verify that the replicas of partitions have the same data")
         .next_help_heading("Connection")
         .args([
-            value("broker-list", "HOST:PORT,...", "The brokers to connect to first").alias("bootstrap-server"),
-            file("command-config", "Properties file with client settings (security, timeouts), as for Kafka's clients"),
+            value("broker-list", "HOST:PORT,...", "Brokers to connect to").alias("bootstrap-server"),
+            file("command-config", "Client properties file. Use it for TLS, SASL and timeout settings"),
         ])
-        .next_help_heading("What to compare")
+        .next_help_heading("Selection")
         .args([
-            value("topics-include", "REGEX", "The topics [default: all]"),
-            value("time", "TIME", "Where to begin: -1 (the end), -2 (the start), or a time as in -2h [default: -1]"),
-            flag("exit-at-end", "End after the records that exist at the start; the exit code says whether the replicas are alike"),
+            value("topics-include", "REGEX", "Topics to verify [default: all]"),
+            value("time", "TIME", "Start position [default: -1]. Use -1 for the end, -2 for the beginning, or a time such as -2h"),
+            flag("exit-at-end", "Exit at the current end of the log. Fails if the replicas differ"),
         ])
-        .next_help_heading("How to read")
+        .next_help_heading("Fetching")
         .args([
-            value("fetch-size", "BYTES", "The most bytes of a partition to read at once [default: 1048576]"),
-            value("max-wait-ms", "MS", "How long a broker may wait for new records [default: 1000]"),
-            value("report-interval-ms", "MS", "How often to say how far the replicas are behind [default: 30000]"),
+            value("fetch-size", "BYTES", "Maximum bytes per partition in a fetch [default: 1048576]"),
+            value("max-wait-ms", "MS", "Maximum time that a fetch waits for records [default: 1000]"),
+            value("report-interval-ms", "MS", "Interval between lag reports [default: 30000]"),
         ])
         .after_help(
             "Example:\n  \

@@ -22,32 +22,32 @@ const CLIENT_ID: &str = "perf-share-consumer-client";
 const MAX_CONSUMERS: u32 = 1000;
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-share-consumer-perf-test", "Measure how many records a second the members of a share group read")
+    let command = args::command("kafka-share-consumer-perf-test", "Measure share consumer throughput")
         .args(connection_args())
         .next_help_heading("Test")
         .args([
-            value("topic", "TOPIC", "The topic to read"),
-            value("num-records", "N", "How many records to read, all consumers together"),
-            value("threads", "N", "How many share consumers to read with [default: 1]"),
-            optional_value("timeout", "MS", "End when no record has come for this long [default: 10000]"),
-            flag("show-detailed-stats", "Also print a line for each consumer every --reporting-interval"),
-            flag("show-consumer-stats", "Also print a line for each consumer at the end"),
-            value("reporting-interval", "MS", "How often to print figures [default: 5000]"),
-            flag("hide-header", "Leave out the line with the names of the columns"),
-            value("date-format", "PATTERN", "How to print times, as Java's SimpleDateFormat [default: yyyy-MM-dd HH:mm:ss:SSS]"),
-            flag("print-metrics", "Print the totals under the names of Kafka's metrics at the end"),
-            value("messages", "N", "Former name of --num-records").hide(true),
+            value("topic", "TOPIC", "Topic to read from"),
+            value("num-records", "N", "Total number of records to read"),
+            value("threads", "N", "Number of share consumers [default: 1]"),
+            optional_value("timeout", "MS", "Exit if no record arrives for this long. The default is 10000"),
+            flag("show-detailed-stats", "Report on each consumer at every --reporting-interval"),
+            flag("show-consumer-stats", "Report on each consumer at the end"),
+            value("reporting-interval", "MS", "Interval between reports [default: 5000]"),
+            flag("hide-header", "Omit the header row"),
+            value("date-format", "PATTERN", "Timestamp format, as a Java SimpleDateFormat pattern [default: yyyy-MM-dd HH:mm:ss:SSS]"),
+            flag("print-metrics", "Print client metrics at the end"),
+            value("messages", "N", "Deprecated alias for --num-records").hide(true),
         ])
         .next_help_heading("Consumer")
         .args([
-            value("group", "GROUP", "The share group to read in [default: perf-share-consumer]").long_help(
-                "The share group to read in [default: perf-share-consumer]. A new group starts at the end of the topic, unless its \
-                 configuration share.auto.offset.reset says earliest",
+            value("group", "GROUP", "Share group ID [default: perf-share-consumer]").long_help(
+                "Share group ID [default: perf-share-consumer]. A new group starts at the end of the topic unless its \
+                 share.auto.offset.reset config is earliest",
             ),
-            value("fetch-size", "BYTES", "How much to fetch at once (fetch.max.bytes) [default: 1048576]"),
-            value("socket-buffer-size", "BYTES", "The receive buffer of the sockets (receive.buffer.bytes) [default: 2097152]"),
-            value("command-property", "NAME=VALUE", "A property of the consumers, which overrides --command-config; may be repeated"),
-            file("consumer.config", "Former name of --command-config").hide(true),
+            value("fetch-size", "BYTES", "Maximum bytes per fetch (fetch.max.bytes) [default: 1048576]"),
+            value("socket-buffer-size", "BYTES", "Socket receive buffer size (receive.buffer.bytes) [default: 2097152]"),
+            value("command-property", "NAME=VALUE", "Set a consumer property. Overrides --command-config; may be repeated"),
+            file("consumer.config", "Deprecated alias for --command-config").hide(true),
         ])
         .after_help(
             "Examples:\n  \

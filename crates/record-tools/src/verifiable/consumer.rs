@@ -30,26 +30,26 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_secs(3600);
 
 fn command() -> Command {
-    let command = args::command("kafka-verifiable-consumer", "Read a topic in a consumer group, and print as JSON what happens")
+    let command = args::command("kafka-verifiable-consumer", "Consume a topic and print consumer events as JSON")
         .args(connection_args())
-        .args([file("consumer.config", "Former name of --command-config").hide(true)])
-        .next_help_heading("What to read")
+        .args([file("consumer.config", "Deprecated alias for --command-config").hide(true)])
+        .next_help_heading("Source")
         .args([
-            value("topic", "TOPIC", "The topic"),
-            value("max-messages", "N", "End after this many records; -1: go on until the tool is stopped [default: -1]"),
-            value("reset-policy", "POLICY", "Where a group without offsets begins: earliest, latest or none [default: earliest]"),
+            value("topic", "TOPIC", "Topic name"),
+            value("max-messages", "N", "Exit after this many records. The default, -1, means no limit"),
+            value("reset-policy", "POLICY", "Offset reset policy [default: earliest]. One of earliest, latest or none"),
             flag("verbose", "Print each record"),
         ])
         .next_help_heading("Group")
         .args([
-            value("group-id", "GROUP", "The consumer group"),
-            value("group-instance-id", "ID", "Be this static member of the group"),
-            value("group-protocol", "PROTOCOL", "classic or consumer [default: classic]"),
-            value("group-remote-assignor", "NAME", "Which assignor of the broker to use, with --group-protocol consumer"),
-            value("assignment-strategy", "CLASS", "Which assignor to use, with the classic protocol [default: RangeAssignor]"),
-            value("session-timeout", "MS", "After how long without a sign of life the group goes on without this member"),
-            flag("enable-autocommit", "Commit offsets from time to time instead of after each fetch"),
-            value("close-timeout", "MS", "The most time for the last commit and for leaving the group [default: 30000]"),
+            value("group-id", "GROUP", "Consumer group ID"),
+            value("group-instance-id", "ID", "Instance ID for static membership"),
+            value("group-protocol", "PROTOCOL", "Group protocol: classic (default) or consumer"),
+            value("group-remote-assignor", "NAME", "Server-side assignor for the consumer protocol"),
+            value("assignment-strategy", "CLASS", "Assignor for the classic protocol [default: RangeAssignor]"),
+            value("session-timeout", "MS", "Consumer session timeout"),
+            flag("enable-autocommit", "Commit periodically instead of after each fetch"),
+            value("close-timeout", "MS", "Timeout for the final commit and for leaving the group [default: 30000]"),
         ])
         .after_help("Example:\n  kafka-verifiable-consumer --bootstrap-server localhost:9092 --topic test --group-id g --max-messages 100");
     args::with_general_args(command)

@@ -38,20 +38,20 @@ fn command() -> Command {
         .mut_arg("bootstrap-server", |arg| arg.visible_alias("broker-list"))
         .next_help_heading("Records")
         .args([
-            value("input-topic", "TOPIC", "The topic to read"),
-            value("input-partition", "N", "The partition to read"),
-            value("output-topic", "TOPIC", "The topic to write"),
-            value("max-messages", "N", "End after this many records; -1: at the present end of the input [default: -1]"),
-            value("consumer-group", "GROUP", "The group that stores the offsets [default: -1]"),
-            flag("group-mode", "Join the group and read what it assigns, in place of --input-partition"),
+            value("input-topic", "TOPIC", "Topic to read from"),
+            value("input-partition", "N", "Partition to read from"),
+            value("output-topic", "TOPIC", "Topic to write to"),
+            value("max-messages", "N", "Exit after this many records. The default, -1, copies up to the current end of the input"),
+            value("consumer-group", "GROUP", "Group for the committed offsets [default: -1]"),
+            flag("group-mode", "Use the group's assignment instead of --input-partition"),
         ])
         .next_help_heading("Transactions")
         .args([
-            value("transactional-id", "ID", "The producer's transactional.id"),
-            value("transaction-size", "N", "The most records in a transaction [default: 200]"),
-            value("transaction-timeout", "MS", "The producer's transaction.timeout.ms [default: 60000]"),
-            flag("enable-random-aborts", "Abort and repeat a third of the transactions"),
-            flag("use-group-metadata", "Commit offsets as a member, so that the group can fence this copier"),
+            value("transactional-id", "ID", "Transactional ID of the producer"),
+            value("transaction-size", "N", "Maximum records per transaction [default: 200]"),
+            value("transaction-timeout", "MS", "Transaction timeout [default: 60000]"),
+            flag("enable-random-aborts", "Abort and retry a third of the transactions"),
+            flag("use-group-metadata", "Commit offsets with group metadata, which enables fencing"),
         ])
         .after_help(
             "Example:\n  kafka-transactional-message-copier --broker-list localhost:9092 --input-topic a --input-partition 0 \

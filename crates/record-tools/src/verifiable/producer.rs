@@ -32,18 +32,18 @@ pub const TOOL: Tool = Tool { name: "kafka-verifiable-producer", parser: Parser:
 const CLOSE_WITHIN: Duration = Duration::from_secs(3600);
 
 fn command() -> Command {
-    let command = args::command("kafka-verifiable-producer", "Send the numbers from 0, and print as JSON which were acknowledged")
+    let command = args::command("kafka-verifiable-producer", "Produce increasing integers and print acknowledgements as JSON")
         .args(connection_args())
-        .args([file("producer.config", "Former name of --command-config").hide(true)])
+        .args([file("producer.config", "Deprecated alias for --command-config").hide(true)])
         .next_help_heading("Records")
         .args([
-            value("topic", "TOPIC", "The topic to send to"),
-            value("max-messages", "N", "End after this many records; -1: go on until the tool is stopped [default: -1]"),
-            value("throughput", "RECORDS/S", "How many to send a second, about; -1: as many as possible [default: -1]"),
-            value("acks", "ACKS", "Which replicas must have a record before it counts: -1 (all), 1 (the leader) or 0 [default: -1]"),
-            value("message-create-time", "MS", "The timestamp of the first record, in milliseconds since 1970 [default: now]"),
-            value("value-prefix", "N", "Send N.0, N.1 and so on"),
-            value("repeating-keys", "N", "Add the keys from 0 to N-1, again and again"),
+            value("topic", "TOPIC", "Topic to write to"),
+            value("max-messages", "N", "Exit after this many records. The default, -1, means no limit"),
+            value("throughput", "RECORDS/S", "Records per second [default: -1, unlimited]"),
+            value("acks", "ACKS", "Required acknowledgements: -1 (default), 0 or 1"),
+            value("message-create-time", "MS", "Timestamp of the first record. In Unix milliseconds [default: now]"),
+            value("value-prefix", "N", "Prefix the values: N.0, N.1 and so on"),
+            value("repeating-keys", "N", "Cycle through the keys 0 to N-1"),
         ])
         .after_help("Example:\n  kafka-verifiable-producer --bootstrap-server localhost:9092 --topic test --max-messages 100");
     args::with_general_args(command)

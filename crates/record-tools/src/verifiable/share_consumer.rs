@@ -36,20 +36,20 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_secs(5);
 
 fn command() -> Command {
-    let command = args::command("kafka-verifiable-share-consumer", "Read a topic in a share group, and print as JSON what happens")
+    let command = args::command("kafka-verifiable-share-consumer", "Consume a topic in a share group and print events as JSON")
         .args(connection_args())
-        .next_help_heading("What to read")
+        .next_help_heading("Source")
         .args([
-            value("topic", "TOPIC", "The topic"),
-            value("group-id", "GROUP", "The share group"),
-            value("max-messages", "N", "End when so many records are acknowledged; -1: go on until the tool is stopped [default: -1]"),
+            value("topic", "TOPIC", "Topic name"),
+            value("group-id", "GROUP", "Share group ID"),
+            value("max-messages", "N", "Exit after this many acknowledgements. The default, -1, means no limit"),
+            value("acknowledgement-mode", "MODE", "One of auto (default), sync or async. auto acknowledges with the next fetch"),
             value(
-                "acknowledgement-mode",
-                "MODE",
-                "How records are acknowledged: auto (with the next fetch), sync or async [default: auto]",
+                "ack-pattern",
+                "TYPE,...",
+                "Acknowledgement types to cycle through. A list of accept, release, reject and renew, indexed by offset",
             ),
-            value("ack-pattern", "TYPE,...", "Acknowledge by this cycle of accept, release, reject and renew, chosen by the offset"),
-            value("offset-reset-strategy", "STRATEGY", "Set where a new group begins: earliest or latest (share.auto.offset.reset)"),
+            value("offset-reset-strategy", "STRATEGY", "Where a new group starts: earliest or latest. Sets share.auto.offset.reset"),
             flag("verbose", "Print each record"),
         ])
         .after_help(

@@ -16,39 +16,43 @@ pub(super) fn command() -> Command {
         .arg(bootstrap_controller())
         .next_help_heading("Actions")
         .args([
-            flag("list", "List the ACLs, or those of the resources that are named"),
+            flag("list", "List ACLs, optionally filtered by resource"),
             flag("add", "Add ACLs"),
-            flag("remove", "Remove ACLs; all of a resource if no principal is named"),
-            flag("explain", "Say whether --principal may use the resources, why, and which command would allow it"),
+            flag("remove", "Remove ACLs. Without a principal, removes all ACLs of the resource"),
+            flag("explain", "Explain whether --principal has access. Also prints the command that would grant it"),
         ])
         .next_help_heading("Resources")
         .args([
-            value("topic", "TOPIC", "A topic, or '*' for all; may be repeated"),
-            value("group", "GROUP", "A consumer group, or '*' for all; may be repeated"),
-            flag("cluster", "The cluster itself"),
-            value("transactional-id", "ID", "A transactional id, or '*' for all; may be repeated"),
-            value("delegation-token", "TOKEN", "A delegation token, or '*' for all; may be repeated"),
-            value("user-principal", "PRINCIPAL", "A user whose tokens others may create or describe; may be repeated"),
-            value("resource-pattern-type", "TYPE", "literal, or prefixed for all names that begin so [default: literal]").long_help(
-                "How the names of resources are meant: literal, or prefixed for all names that begin so. To list and remove also any (ACLs \
-                 of either type with exactly this name) and match (all that affect the resource) [default: literal]",
+            value("topic", "TOPIC", "Topic name, or '*' for all. May be repeated"),
+            value("group", "GROUP", "Group ID, or '*' for all. May be repeated"),
+            flag("cluster", "Select the cluster resource"),
+            value("transactional-id", "ID", "Transactional ID, or '*' for all. May be repeated"),
+            value("delegation-token", "TOKEN", "Delegation token ID, or '*' for all. May be repeated"),
+            value("user-principal", "PRINCIPAL", "User whose tokens others may create or describe. May be repeated"),
+            value("resource-pattern-type", "TYPE", "How resource names match [default: literal]").long_help(
+                "How resource names match: literal or prefixed. Listing and removing also accept any (either type with exactly this \
+                 name) and match (all ACLs that affect the resource) [default: literal]",
             ),
         ])
-        .next_help_heading("Who and what")
+        .next_help_heading("Permissions")
         .args([
-            value("allow-principal", "PRINCIPAL", "Who is allowed, as in User:alice; 'User:*' is everyone. May be repeated"),
-            value("deny-principal", "PRINCIPAL", "Who is denied, which goes before what is allowed; may be repeated"),
-            value("allow-host", "HOST", "With --allow-principal: from this address or network only; may be repeated [default: *]"),
-            value("deny-host", "HOST", "With --deny-principal: from this address or network only; may be repeated [default: *]"),
-            value("operation", "OPERATION", "What is allowed or denied; may be repeated [default: All]")
-                .long_help(format!("What is allowed or denied; may be repeated [default: All]. One of {}", operation_names().join(", "))),
-            optional_value("principal", "PRINCIPAL", "With --list: only ACLs of this principal. With --explain: who asks. May be repeated"),
-            value("host", "ADDRESS", "With --explain: the client's IP address [default: only ACLs for all hosts count]"),
-            flag("producer", "What a producer needs: Write, Describe and Create on the topics, Write and Describe on transactional ids"),
-            flag("consumer", "What a consumer needs: Read and Describe on the topics, Read on the groups"),
-            flag("idempotent", "With --producer: also IdempotentWrite on the cluster, which brokers before Kafka 2.8 want"),
-            flag("force", "Remove without asking, as --yes"),
-            flag("dry-run", "Only show what --add or --remove would do"),
+            value("allow-principal", "PRINCIPAL", "Principal to allow, such as User:alice. Use 'User:*' for everyone; may be repeated"),
+            value("deny-principal", "PRINCIPAL", "Principal to deny. Takes precedence over allow rules; may be repeated"),
+            value("allow-host", "HOST", "IP address or network for --allow-principal. May be repeated [default: *]"),
+            value("deny-host", "HOST", "IP address or network for --deny-principal. May be repeated [default: *]"),
+            value("operation", "OPERATION", "Operation, such as Read [default: All]")
+                .long_help(format!("Operation to allow or deny. May be repeated [default: All]. One of {}", operation_names().join(", "))),
+            optional_value("principal", "PRINCIPAL", "Principal to filter by (--list) or to check (--explain). May be repeated"),
+            value("host", "ADDRESS", "With --explain: client IP address. By default, only ACLs for all hosts are considered"),
+            flag(
+                "producer",
+                "Use the permissions that a producer needs. These are Write, Describe and Create on topics, and Write and Describe \
+                 on transactional IDs",
+            ),
+            flag("consumer", "Use the permissions that a consumer needs. These are Read and Describe on topics, and Read on groups"),
+            flag("idempotent", "With --producer: include IdempotentWrite on the cluster, which is required before Kafka 2.8"),
+            flag("force", "Same as --yes"),
+            flag("dry-run", "Preview the changes without applying them"),
         ])
         .after_help(
             "Examples:\n  \

@@ -50,37 +50,35 @@ pub(crate) use start::CheckStart;
 
 pub(super) fn command() -> Command {
     with_general_args(
-        args::command("check", "Look through data directories and say what is wrong in them").args([
-            Arg::new("dir")
-                .value_name("DIR")
-                .num_args(1..)
-                .value_hint(ValueHint::DirPath)
-                .help("The directories (log.dirs) of a node, or those of all nodes of a stopped cluster, whose replicas are then compared"),
-            flag("repair", "Do what recovery does after a crash to every log that needs it; the broker must not be running"),
-            args::value(
-                "restore",
-                "STRAY_DIR",
-                "Put committed records that a follower has cut back into their log; the broker must not be running",
-            )
-            .value_hint(ValueHint::DirPath),
-            args::value(
-                "accept-loss",
-                "TOPIC-PARTITION",
-                "Take the damaged bytes out of a log that no other replica can repair, and keep the rest; the broker must not be running",
-            ),
-            args::value(
-                "uploads-end",
-                "TOPIC-PARTITION:OFFSET",
-                "Let --repair or --accept-loss drop a tiered log's records from this offset on, which the store lacks; may be repeated",
-            ),
-            args::file(
-                "config",
-                "Say whether the node with this server.properties can change from Apache Kafka to ottla; it may be running",
-            ),
-            args::value("override", "NAME=VALUE", "With --config: a property that goes before the file's; may be repeated"),
-        ])
-        .args(remote_options::args("Download and check the segments in this bucket or directory of tiered storage"))
-        .arg(args::value("topic", "TOPIC", "With --remote: only this topic")),
+        args::command("check", "Check data directories for corruption")
+            .args([
+                Arg::new("dir")
+                    .value_name("DIR")
+                    .num_args(1..)
+                    .value_hint(ValueHint::DirPath)
+                    .help("Log directories of a node. Pass those of all nodes of a stopped cluster to compare replicas"),
+                flag("repair", "Run crash recovery on the logs that need it. Stop the broker first"),
+                args::value("restore", "STRAY_DIR", "Restore committed records that a follower truncated. Stop the broker first")
+                    .value_hint(ValueHint::DirPath),
+                args::value(
+                    "accept-loss",
+                    "TOPIC-PARTITION",
+                    "Remove corrupt data that no replica can repair, and keep the rest of the log. Stop the broker first",
+                ),
+                args::value(
+                    "uploads-end",
+                    "TOPIC-PARTITION:OFFSET",
+                    "Allow --repair or --accept-loss to drop a tiered log's records from this offset, the first missing in remote \
+                 storage. May be repeated",
+                ),
+                args::file(
+                    "config",
+                    "Check whether a Kafka node can migrate to ottla. Takes its server.properties; the node may be running",
+                ),
+                args::value("override", "NAME=VALUE", "With --config: override a property from the file. May be repeated"),
+            ])
+            .args(remote_options::args("Download and verify the segments in tiered storage"))
+            .arg(args::value("topic", "TOPIC", "With --remote: check only this topic")),
     )
 }
 
@@ -89,7 +87,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
     let options = Options::parse_among(super::other_tools, command(), &args::utf8(words.to_vec())?, false)?;
     session.choose(&options);
     if options.has("help") {
-        return super::help(session, command(), true, true);
+        return super::help(session, command(), options.typed());
     }
     options.only_with("topic", &["remote"])?;
     options.only_with("uploads-end", &["repair", "accept-loss"])?;

@@ -13,61 +13,58 @@ use crate::exit::{Failure, Usage};
 use crate::session::Session;
 
 pub(crate) fn command() -> Command {
-    let command = args::command(
-        "kafka-configs",
-        "Show and change the configs of topics, brokers, groups and clients, quotas and SCRAM users",
-    )
-    .args(connection_args())
-    .arg(args::bootstrap_controller())
-    .next_help_heading("Actions")
-    .args([
-        flag("describe", "Show the configs that were set on an entity, or on all of a type"),
-        flag("alter", "Set configs, or go back to their defaults"),
-    ])
-    .next_help_heading("Entities")
-    .args([
-        value("topic", "TOPIC", "A topic; this flag and the next may be repeated"),
-        value("broker", "ID", "A broker"),
-        flag("broker-defaults", "The defaults of all brokers"),
-        value("broker-logger", "ID", "The loggers of a broker, whose configs are levels such as DEBUG"),
-        value("group", "GROUP", "A consumer, share or streams group"),
-        value("user", "USER", "A user: quotas and SCRAM credentials; with --client the quotas of both together"),
-        flag("user-defaults", "The defaults of all users"),
-        value("client", "CLIENT", "The quotas of a client id"),
-        flag("client-defaults", "The defaults of all client ids"),
-        value("ip", "ADDRESS", "The quotas of an address that clients connect from"),
-        flag("ip-defaults", "The defaults of all addresses"),
-        value("client-metrics", "NAME", "A subscription to metrics of clients"),
-        value("entity-type", "TYPE", "What --entity-name names").long_help(format!(
-            "What --entity-name names: {}. Users and clients may be given together. Without a name --describe shows all of the type",
-            listed(TYPES.map(EntityType::name), "or")
-        )),
-        value("entity-name", "NAME", "The entity of the type before it"),
-        flag("entity-default", "The defaults of the type before it").action(clap::ArgAction::Count),
-    ])
-    .next_help_heading("Alter")
-    .args([
-        value("add-config", "NAME=VALUE,...", "The configs to set; brackets around a value with commas").long_help(
-            "The configs to set: k1=v1,k2=[v1,v2]. Durations and sizes may have a unit, as in retention.ms=7d and \
-                 segment.bytes=1g. A SCRAM credential is SCRAM-SHA-256=[iterations=8192,password=...]; without the password, it is \
-                 read from --password-file, or asked for",
-        ),
-        file("add-config-file", "A properties file with configs to set"),
-        value("delete-config", "NAME,...", "The configs to take back"),
-        value("append-config", "NAME=VALUE,...", "Add values to configs that are lists"),
-        value("subtract-config", "NAME=VALUE,...", "Take values out of configs that are lists"),
-        file("password-file", "A file with nothing but the password of the SCRAM credentials to set"),
-        flag("dry-run", "Check the change with the cluster and show it, but change nothing"),
-    ])
-    .next_help_heading("Describe")
-    .args([flag("all", "Show every config, also those that nobody set")])
-    .after_help(
-        "Examples:\n  \
+    let command = args::command("kafka-configs", "View and change configs, quotas and SCRAM credentials")
+        .args(connection_args())
+        .arg(args::bootstrap_controller())
+        .next_help_heading("Actions")
+        .args([
+            flag("describe", "Show config overrides. Without a name, shows all entities of the type"),
+            flag("alter", "Set or delete configs"),
+        ])
+        .next_help_heading("Entities")
+        .args([
+            value("topic", "TOPIC", "Topic name. May be repeated"),
+            value("broker", "ID", "Broker ID. May be repeated"),
+            flag("broker-defaults", "Select the defaults for all brokers"),
+            value("broker-logger", "ID", "Select a broker's log levels"),
+            value("group", "GROUP", "Consumer, share or streams group ID"),
+            value("user", "USER", "Username, for quotas and SCRAM credentials. Combine it with --client for the quotas of that pair"),
+            flag("user-defaults", "Select the defaults for all users"),
+            value("client", "CLIENT", "Client ID, for quotas"),
+            flag("client-defaults", "Select the defaults for all client IDs"),
+            value("ip", "ADDRESS", "Client IP address, for connection quotas"),
+            flag("ip-defaults", "Select the defaults for all IP addresses"),
+            value("client-metrics", "NAME", "Client metrics subscription name"),
+            value("entity-type", "TYPE", "Entity type, such as topics or brokers").long_help(format!(
+                "Entity type: {}. Users and clients can be combined. Without a name, --describe shows all entities of the type",
+                listed(TYPES.map(EntityType::name), "or")
+            )),
+            value("entity-name", "NAME", "Entity name for the preceding --entity-type"),
+            flag("entity-default", "Select the defaults for the preceding --entity-type").action(clap::ArgAction::Count),
+        ])
+        .next_help_heading("Alter")
+        .args([
+            value("add-config", "NAME=VALUE,...", "Configs to set: k1=v1,k2=[v1,v2]").long_help(
+                "Configs to set: k1=v1,k2=[v1,v2]. Durations and sizes accept units, such as retention.ms=7d or segment.bytes=1g. For a \
+             SCRAM credential, use SCRAM-SHA-256=[iterations=8192,password=...]; omit the password to be prompted or to use \
+             --password-file",
+            ),
+            file("add-config-file", "Set the configs in a properties file"),
+            value("delete-config", "NAME,...", "Configs to reset to their defaults"),
+            value("append-config", "NAME=VALUE,...", "Add values to a list config"),
+            value("subtract-config", "NAME=VALUE,...", "Remove values from a list config"),
+            file("password-file", "Read the SCRAM password from a file"),
+            flag("dry-run", "Validate the change without applying it"),
+        ])
+        .next_help_heading("Describe")
+        .args([flag("all", "Show all configs, including defaults")])
+        .after_help(
+            "Examples:\n  \
              kafka-configs --bootstrap-server localhost:9092 --describe --topic orders --all\n  \
              kafka-configs --bootstrap-server localhost:9092 --alter --topic orders --add-config retention.ms=7d\n  \
              kafka-configs --bootstrap-server localhost:9092 --alter --user alice --add-config SCRAM-SHA-256\n  \
              kafka-configs --bootstrap-server localhost:9092 --alter --client-defaults --add-config producer_byte_rate=10m",
-    );
+        );
     args::with_general_args(command)
 }
 

@@ -48,9 +48,9 @@ const LISTENING: [&str; 7] = [
 pub(super) fn command() -> Command {
     let file = |name: &'static str, id: &'static str| Arg::new(id).value_name(name).required(true).value_hint(ValueHint::FilePath);
     Command::new("environment")
-        .about("Print the server.properties that the variables of Kafka's container images describe (KAFKA_LISTENERS and so on)")
-        .arg(file("DEFAULTS", "defaults").help("Properties that count where nothing else sets them"))
-        .arg(file("FILE", "file").help("A server.properties under the variables; it need not exist"))
+        .about("Convert container environment variables to server.properties")
+        .arg(file("DEFAULTS", "defaults").help("Properties file with default values"))
+        .arg(file("FILE", "file").help("A server.properties file, ignored if missing"))
 }
 
 /// Runs `ottla environment DEFAULTS FILE`.

@@ -1,119 +1,106 @@
 //! Generates the man pages.
 
-use std::io::Write;
-
 use clap::Command;
 use clap_mangen::Man;
+use ottla_cli::help::Page;
 
 use crate::short::SHORT_COMMANDS;
 use crate::{KAFKA_VERSION, OwnCommand, TOOLS, examples};
 
-/// The sections at the end of every tool's page, as roff.
-const COMMON: &str = r#".SH "EXIT STATUS"
-.TP
-0
-Everything was done.
-.TP
-1
-Something failed, if only one item of many; or the arguments are wrong.
-.TP
-2
-The arguments of a command of \fBottla\fR are wrong.
-.TP
-130
-Ended by Ctrl\-C.
-.SH ENVIRONMENT
-.TP
-KAFKA_BOOTSTRAP_SERVERS
-The brokers to connect to first, if neither \fB\-\-bootstrap\-server\fR nor the properties file says it.
-.TP
-KAFKA_OUTPUT
-As \fB\-\-output\fR, which goes first.
-.TP
-KAFKA_LOG
-Which log messages to write to standard error, for example debug.
-.TP
-KAFKA_CLI_COMPAT
-Set to 4.3: standard output and exit codes are Apache Kafka's exactly.
-.TP
-NO_COLOR, CLICOLOR, CLICOLOR_FORCE
-Whether to colour; \fB\-\-color\fR goes first.
-"#;
+/// Each environment variable, the flags of the commands that read it, and its meaning.
+const ENVIRONMENT: &[(&str, &[&str], &str)] = &[
+    ("KAFKA_BOOTSTRAP_SERVERS", &["bootstrap-server", "profile"], "Default for --bootstrap-server."),
+    ("KAFKA_PROFILE", &["profile"], "Default for --profile."),
+    ("KAFKA_SCHEMA_REGISTRY_URL", &["schema-registry"], "Default for --schema-registry."),
+    ("KAFKA_OUTPUT", &["output"], "Default for --output."),
+    ("NO_COLOR, CLICOLOR, CLICOLOR_FORCE", &["color"], "Disable or force color. --color takes precedence."),
+];
 
-/// Roff commands that turn off justified lines and hyphenation.
-const NO_HYPHENS: &str = ".nh\n.ad l\n";
+/// The variables of the tools that have Kafka's names.
+const TOOL_ENVIRONMENT: [(&str, &str); 2] = [
+    ("KAFKA_LOG", "Level of the log messages on standard error, such as debug."),
+    ("KAFKA_CLI_COMPAT", "Set to 4.3 to make the Kafka tools match the standard output and exit codes of Apache Kafka."),
+];
 
-const SEE_ALSO: &str = r#".SH "SEE ALSO"
-\fBottla\fR(1), \fBkafka\-console\-consumer\fR(1), \fBkafka\-console\-producer\fR(1), \fBkafka\-consumer\-groups\fR(1), \fBkafka\-topics\fR(1)
-"#;
+/// `man` indents the text, and would wrap a longer example without a backslash.
+const EXAMPLE_COLUMNS: usize = 70;
 
-/// Returns the page of a tool.
-pub(super) fn tool_page(name: &str, command: Command) -> anyhow::Result<Vec<u8>> {
-    let mut page = definitions(name, name, command)?;
-    page.write_all(COMMON.as_bytes())?;
-    page.write_all(SEE_ALSO.as_bytes())?;
-    Ok(page)
-}
-
-/// Returns the name of the page for the words after `ottla`, such as `ottla-topics-create`.
-pub(super) fn name_of(words: &str) -> String {
-    format!("ottla-{}", words.replace(' ', "-"))
-}
-
-/// Returns the page of a command of `ottla` that is not one of Kafka's tools.
-pub(super) fn page(words: &str, command: Command) -> anyhow::Result<Vec<u8>> {
-    let mut page = definitions(&name_of(words), &format!("ottla {words}"), command)?;
-    page.write_all(SEE_ALSO.as_bytes())?;
-    Ok(page)
-}
-
-/// Returns the part of a page that comes from the command's definition: name, synopsis, options and
-/// examples. `typed` is the name as users type it.
-fn definitions(name: &str, typed: &str, command: Command) -> anyhow::Result<Vec<u8>> {
-    let mut page = Vec::new();
-    // `man` indents the text, and would wrap a longer example without a backslash.
-    let command = match command.get_after_help().map(|text| examples::fitted(&text.to_string(), 70)) {
-        Some(text) => command.after_help(text),
-        None => command,
-    };
-    let man = Man::new(command.name(name.to_owned()).bin_name(typed.to_owned()).version(None::<&'static str>))
-        .title(name.to_uppercase())
-        .section("1")
-        .source(format!("Kafka {KAFKA_VERSION}"))
-        .manual("Kafka tools");
-    man.render(&mut page)?;
-    let page = String::from_utf8(page)?;
-    // If an option were hyphenated at the end of a line, users could neither search for it nor copy
-    // it.
-    let page = page.replacen("\n.SH NAME\n", &format!("\n{NO_HYPHENS}.SH NAME\n"), 1);
-    // In our help, the text after the options contains examples.
-    let page = page.replace(".SH EXTRA\nExamples:\n", ".SH EXAMPLES\n").replace(".SH EXTRA\nExample:\n", ".SH EXAMPLES\n");
-    Ok(page.replace(".SH EXTRA\nExamples, ", ".SH EXAMPLES\nExamples, ").into_bytes())
-}
-
-/// Returns the page of `ottla` itself.
-pub(super) fn overview(own: &[OwnCommand]) -> anyhow::Result<Vec<u8>> {
-    let mut page = Vec::new();
-    writeln!(page, ".TH OTTLA 1 \"\" \"Kafka {KAFKA_VERSION}\" \"Kafka tools\"")?;
-    write!(page, "{NO_HYPHENS}")?;
-    writeln!(page, ".SH NAME\nottla \\- Kafka as one native program: the broker and its command\\-line tools")?;
-    writeln!(page, ".SH SYNOPSIS\n\\fBottla\\fR \\fICOMMAND\\fR [\\fIOPTIONS\\fR]")?;
-    writeln!(page, ".SH DESCRIPTION")?;
-    writeln!(page, "Each command has a page of its own, and explains itself with \\fB\\-\\-help\\fR.")?;
-    writeln!(page, "The tools also go by Kafka's names; \\fBottla links\\fR \\fIDIR\\fR makes links named so.")?;
-    let about = |command: &Command| command.get_about().map(ToString::to_string).unwrap_or_default();
-    let shorts = SHORT_COMMANDS.iter().map(|short| (short.name(), short.about.to_owned(), name_of(&short.name())));
-    let own = own.iter().map(|own| (own.command)()).map(|it| (it.get_name().to_owned(), about(&it), name_of(it.get_name())));
-    let tools = TOOLS.iter().map(|tool| (tool.noun().to_owned(), about(&(tool.command)()), tool.name.to_owned()));
-    let mut others: Vec<(String, String, String)> = tools.chain(own).collect();
-    others.sort();
-    for (heading, commands) in [("SHORT COMMANDS", shorts.collect()), ("COMMANDS", others)] {
-        writeln!(page, ".SH \"{heading}\"")?;
-        for (words, about, name) in commands {
-            writeln!(page, ".TP\n{}", format!("{words}\n{about} (\\fB{name}\\fR(1))").replace('-', "\\-"))?;
-        }
+/// Returns the file name and the text of every page.
+pub(super) fn pages(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>> {
+    let mut commands: Vec<(String, Command)> = SHORT_COMMANDS.iter().map(|it| (format!("ottla {}", it.name()), it.command())).collect();
+    commands.extend(own.iter().map(|own| (own.command)()).map(|command| (format!("ottla {}", command.get_name()), command)));
+    commands.extend(TOOLS.iter().map(|tool| (tool.name.to_owned(), (tool.command)())));
+    let ottla = Command::new("ottla").about("Kafka as one native program: the broker and its command-line tools");
+    let (mut overview, mut pages) = (Page::new(&ottla, "ottla"), Vec::new());
+    for (program, command) in commands {
+        let (name, page) = (program.replace(' ', "-"), Page::new(&command, &program));
+        pages.push((format!("{name}.1"), render(&program, &page, command)?));
+        overview.commands.push((format!("{name}(1)"), page.about));
     }
-    page.write_all(COMMON.as_bytes())?;
-    page.write_all(SEE_ALSO.as_bytes())?;
-    Ok(page)
+    pages.push(("ottla.1".to_owned(), render("ottla", &overview, ottla)?));
+    Ok(pages)
+}
+
+fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String> {
+    let name = program.replace(' ', "-");
+    let usage = |usage: &String| format!(".HP 4\n\\fB{}\\fR{}\n", escaped(program), escaped(usage.trim_start_matches(program)));
+    let paragraph = |text: &String| {
+        let line = |line: &str| if line.starts_with("  ") { code(line) } else { escaped(line) + "\n" };
+        format!(".PP\n{}", text.lines().map(line).collect::<String>())
+    };
+    let has = |flag: &&str| program == "ottla" || command.get_arguments().any(|arg| arg.get_long() == Some(*flag));
+    let variables = ENVIRONMENT.iter().filter(|(_, flags, _)| flags.iter().all(has)).map(|(name, _, meaning)| (*name, *meaning));
+    let variables = list(variables.chain(TOOL_ENVIRONMENT.into_iter().filter(|_| !program.starts_with("ottla "))));
+    let introduction = Some(&page.examples_heading).filter(|heading| *heading != "Examples:").map(paragraph);
+    let examples = page.examples.iter().map(|line| format!(".PP\n{}", code(&examples::command(line, EXAMPLE_COLUMNS))));
+    let sections: [(&str, String); 9] = [
+        ("NAME", escaped(&format!("{name} - {}", page.about)) + "\n"),
+        ("SYNOPSIS", page.usages.iter().map(usage).collect()),
+        ("DESCRIPTION", page.description.iter().map(paragraph).collect()),
+        ("COMMANDS", list(page.commands.iter().map(|(name, about)| (name, about.as_str())))),
+        ("OPTIONS", options(command)?),
+        ("EXIT STATUS", list(page.exit_codes.iter().map(|(code, meaning)| (code, *meaning)))),
+        ("ENVIRONMENT", variables),
+        ("EXAMPLES", introduction.into_iter().chain(examples).collect()),
+        ("SEE ALSO", see_also(program)),
+    ];
+    // Hyphenation is off, because users could neither search for a hyphenated flag nor copy it.
+    let mut roff = format!(".TH {} 1 \"\" \"Kafka {KAFKA_VERSION}\" \"Kafka tools\"\n.nh\n.ad l\n", name.to_uppercase());
+    for (heading, text) in sections.iter().filter(|(_, text)| !text.is_empty()) {
+        roff.extend([".SH \"", heading, "\"\n", text.trim_start_matches(".PP\n")]);
+    }
+    Ok(roff)
+}
+
+/// Returns the flags and operands, with a subsection for each heading of the help.
+fn options(command: Command) -> anyhow::Result<String> {
+    let mut roff = Vec::new();
+    // The ENVIRONMENT section has the variables.
+    Man::new(command.mut_args(|arg| arg.hide_env(true))).render_options_section(&mut roff)?;
+    Ok(String::from_utf8(roff)?.replace("\n.SH OPTIONS\n", "\n").replace("\n.SH ", "\n.SS "))
+}
+
+/// Links a tool and its short commands to each other.
+fn see_also(program: &str) -> String {
+    let shorts = || SHORT_COMMANDS.iter().map(|short| (format!("ottla {}", short.name()), short.tool.name));
+    let tool = shorts().find(|(short, _)| short == program).map_or(program, |(_, tool)| tool);
+    let related = ["ottla", tool].map(str::to_owned).into_iter().chain(shorts().filter(|it| it.1 == tool).map(|it| it.0));
+    let links: Vec<String> =
+        related.filter(|it| it != program).map(|it| format!("\\fB{}\\fR(1)", escaped(&it.replace(' ', "-")))).collect();
+    if links.is_empty() { String::new() } else { links.join(",\n") + "\n" }
+}
+
+fn list<'a>(rows: impl Iterator<Item = (impl ToString, &'a str)>) -> String {
+    rows.map(|(name, text)| format!(".TP\n\\fB{}\\fR\n{}\n", escaped(&name.to_string()), escaped(text))).collect()
+}
+
+fn code(text: &str) -> String {
+    format!(".nf\n{}\n.fi\n", escaped(text))
+}
+
+/// Escapes what roff would interpret, or print as a typographic character that a shell rejects.
+fn escaped(text: &str) -> String {
+    let escapes = [('\\', r"\e"), ('-', r"\-"), ('\'', r"\(aq"), ('`', r"\(ga"), ('~', r"\(ti"), ('^', r"\(ha")];
+    let text = escapes.iter().fold(text.to_owned(), |text, (character, escape)| text.replace(*character, escape));
+    if text.starts_with('.') { format!(r"\&{text}") } else { text }
 }

@@ -4,6 +4,7 @@
 //! Invariant: the committed files under `completions/` and `man/` are what [`files`] returns; a test
 //! compares them.
 
+pub(crate) mod install;
 mod man;
 mod scripts;
 
@@ -15,34 +16,22 @@ use std::path::Path;
 use anyhow::Context;
 use clap::{Arg, Command, ValueHint};
 
+use super::OwnCommand;
 use super::exit::{Exit, Usage};
 use super::session::Session;
-use super::short::SHORT_COMMANDS;
-use super::{OwnCommand, TOOLS};
 use scripts::SHELLS;
 
 /// Returns the path and the contents of every file.
-fn files(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
-    let mut files = vec![("man/ottla.1".to_owned(), man::overview(own)?)];
-    for (_, file, pattern) in SHELLS {
-        files.push((format!("completions/{file}"), scripts::script(pattern).into_bytes()));
-    }
-    for tool in TOOLS {
-        files.push((format!("man/{}.1", tool.name), man::tool_page(tool.name, (tool.command)())?));
-    }
-    let own = own.iter().map(|own| (own.command)()).map(|command| (command.get_name().to_owned(), command));
-    for (words, command) in own.chain(SHORT_COMMANDS.iter().map(|short| (short.name(), short.command()))) {
-        files.push((format!("man/{}.1", man::name_of(&words)), man::page(&words, command)?));
-    }
-    Ok(files)
+fn files(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>> {
+    let scripts = SHELLS.map(|(_, file, pattern)| (format!("completions/{file}"), scripts::script(pattern)));
+    Ok(man::pages(own)?.into_iter().map(|(file, text)| (format!("man/{file}"), text)).chain(scripts).collect())
 }
 
 /// Defines the arguments of `ottla generate`. Only developers of this program need it.
 pub(super) fn command() -> Command {
-    Command::new("generate")
-        .about("Write the completions and man pages that packages ship")
-        .hide(true)
-        .arg(Arg::new("dir").required(true).value_name("DIR").value_hint(ValueHint::DirPath).help("Where completions/ and man/ go"))
+    Command::new("generate").about("Write the completions and man pages that packages ship").hide(true).arg(
+        Arg::new("dir").required(true).value_name("DIR").value_hint(ValueHint::DirPath).help("Parent directory of completions/ and man/"),
+    )
 }
 
 /// Runs `ottla generate DIR`, which writes `DIR/completions` and `DIR/man`.
@@ -61,15 +50,15 @@ pub(super) fn run(session: &mut Session, words: &[OsString], own: &[OwnCommand])
 
 pub(super) fn completion_command() -> Command {
     Command::new("completion")
-        .about("Print the script that completes commands in a shell")
-        .arg(Arg::new("shell").required(true).value_name("SHELL").value_parser(SHELLS.map(|(shell, ..)| shell)))
+        .about("Print a shell completion script")
+        .arg(Arg::new("shell").required(true).value_name("SHELL").help("Shell name").value_parser(SHELLS.map(|(shell, ..)| shell)))
         .after_help(
             "Examples:\n  \
              echo 'source <(ottla completion bash)' >> ~/.bashrc\n  \
              echo 'source <(ottla completion zsh)' >> ~/.zshrc\n  \
              mkdir -p ~/.config/fish/conf.d\n  \
              ottla completion fish > ~/.config/fish/conf.d/ottla.fish\n\n\
-             In zsh the line must come after compinit.",
+             In zsh, load the script after compinit.",
         )
 }
 
@@ -77,7 +66,7 @@ pub(super) fn completion_command() -> Command {
 pub(super) fn completion(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
     let Some(words) = super::operands(session, completion_command(), words)? else { return Ok(Exit::SUCCESS) };
     let shell = words[0].to_string_lossy();
-    let unknown = || Usage(format!("unknown shell '{shell}'; there are scripts for bash, zsh, fish and powershell"));
+    let unknown = || Usage(format!("unknown shell '{shell}'; choose bash, zsh, fish or powershell"));
     let (.., pattern) = SHELLS.into_iter().find(|(known, ..)| *known == shell).ok_or_else(unknown)?;
     session.out.write_all(scripts::script(pattern).as_bytes())?;
     Ok(Exit::SUCCESS)

@@ -48,21 +48,16 @@ const SETTLE: Duration = Duration::from_secs(3);
 const NOT_CHECKED: Exit = Exit(3);
 
 pub(super) fn command() -> Command {
-    let command = args::command("health", "Say what is wrong with a cluster, and what to do")
+    let command = args::command("health", "Check cluster health and suggest fixes")
         .args([
-            optional_value("wait", "DURATION", "Look again until there is no problem, at most this long, as in 90s [default: 10m]"),
-            value("can-stop", "NODE", "Only say whether partitions and quorum can do without the node with this id"),
-            flag("fail-on-warning", "Count warnings as problems, such as a certificate that expires soon, but not those of balance"),
+            optional_value("wait", "DURATION", "Retry until healthy, for up to this long [default: 10m]"),
+            value("can-stop", "NODE", "Check only whether this node is safe to stop"),
+            flag("fail-on-warning", "Treat warnings as problems. Does not apply to warnings about balance"),
         ])
         .args(connection_args())
-        .arg(args::wait_limit("The most time that a node may take for an answer [default: 5000]").help_heading("Connection"))
+        .arg(args::wait_limit("Request timeout per node [default: 5000]").help_heading("Connection"))
         .after_help(
-            "Exit codes:\n  \
-             0  No problem, or the node can be stopped\n  \
-             1  A problem, or the node cannot be stopped\n  \
-             2  A mistake in the arguments\n  \
-             3  No problem was found, but something could not be checked\n\n\
-             Examples:\n  \
+            "Examples:\n  \
              ottla health\n  \
              ottla health --bootstrap-server kafka:9092\n  \
              ottla health --profile prod --can-stop 2 --wait 5m",

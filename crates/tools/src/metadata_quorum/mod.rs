@@ -30,26 +30,25 @@ const COMMANDS: Commands = Commands {
 };
 
 fn command() -> Command {
-    let command = args::command("kafka-metadata-quorum", "Show the controllers' quorum, and add or remove a controller")
+    let command = args::command("kafka-metadata-quorum", "Inspect the controller quorum, and add or remove controllers")
         .arg(COMMANDS.arg())
         .args([
-            flag("status", "Who leads, and how far the others are behind (describe)"),
-            flag("replication", "Each replica of the metadata log (describe)"),
-            flag("human-readable", "With --replication: how long ago in place of timestamps"),
-            value("controller-id", "ID", "The controller to remove (remove-controller; -i)").alias("i"),
-            value("controller-directory-id", "ID", "The id of its metadata directory, as describe shows it (remove-controller; -d)")
-                .alias("d"),
-            flag("unregister", "Also forget the controller; one that still runs registers again (remove-controller)"),
-            flag("dry-run", "Only say what would be done (add-controller, remove-controller)"),
-            flag("force", "Change the voters even if no majority of them runs afterwards (add-controller, remove-controller)"),
+            flag("status", "Show a summary of the quorum (describe)"),
+            flag("replication", "Show the lag of each replica (describe)"),
+            flag("human-readable", "With --replication: show relative times instead of timestamps"),
+            value("controller-id", "ID", "ID of the controller to remove (-i)").alias("i"),
+            value("controller-directory-id", "ID", "Directory ID of that controller (-d). 'describe' shows it").alias("d"),
+            flag("unregister", "Also unregister the controller (remove-controller). A running controller registers again"),
+            flag("dry-run", "Preview the changes without applying them"),
+            flag("force", "Change the voters even if that leaves no running majority"),
         ])
         .args(connection_args())
         .arg(bootstrap_controller())
         .after_help(
             "Commands:\n  \
              describe           Show the quorum\n  \
-             add-controller     Make a running controller a voter; --command-config names its server.properties\n  \
-             remove-controller  Take a controller's vote away\n\n\
+             add-controller     Add a voter; pass its server.properties as --command-config\n  \
+             remove-controller  Remove a voter\n\n\
              Examples:\n  \
              kafka-metadata-quorum --bootstrap-server localhost:9092 describe --status\n  \
              kafka-metadata-quorum --bootstrap-controller localhost:9093 --command-config controller.properties add-controller",

@@ -27,11 +27,14 @@ use super::{Parser, Tool};
 pub(crate) const TOOL: Tool = Tool { name: "kafka-metadata-shell", parser: Parser::Argparse4jOrFail, command, run };
 
 fn command() -> Command {
-    let command = args::command("kafka-metadata-shell", "Look at the cluster's metadata as at a tree of files")
+    let command = args::command("kafka-metadata-shell", "Browse cluster metadata as a file tree")
         .args([
-            value("snapshot", "PATH", "A snapshot (.checkpoint), a segment of the metadata log, or the data directory of a node")
+            value("snapshot", "PATH", "Snapshot (.checkpoint), metadata log segment or data directory")
                 .value_hint(clap::ValueHint::AnyPath),
-            Arg::new("command").value_name("COMMAND").num_args(0..).help("ls, cat, find or tree, with paths; without it a shell begins"),
+            Arg::new("command")
+                .value_name("COMMAND")
+                .num_args(0..)
+                .help("Command to run: ls, cat, find or tree [default: interactive shell]"),
         ])
         .after_help(
             "Examples:\n  \

@@ -101,9 +101,9 @@ const GO_ON: &str = "  ottla serve --with all    run a broker on localhost:9092,
 
 pub(super) fn command() -> Command {
     Command::new("quickstart")
-        .about("See a broker and the tools at work, on a free port and without leaving a trace")
-        .after_help("On a terminal the tour ends with a link to the web console, and waits for Enter.")
-        .arg(Arg::new("nodes").long("nodes").value_name("N").help("See a cluster of this many nodes survive the death of one"))
+        .about("Run a short demo on a temporary broker")
+        .after_help("On a terminal, the demo ends with a link to the web console and waits for Enter.")
+        .arg(Arg::new("nodes").long("nodes").value_name("N").help("Demonstrate failover in a cluster of N nodes (3 to 9)"))
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {

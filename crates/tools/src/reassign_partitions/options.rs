@@ -14,44 +14,52 @@ pub(super) fn command() -> Command {
     let command = args::command("kafka-reassign-partitions", "Move partitions to other brokers or log directories")
         .args([servers, config])
         .arg(
-            value("bootstrap-controller", "HOST:PORT,...", "The controllers to connect to instead, with --list and --cancel")
+            value("bootstrap-controller", "HOST:PORT,...", "With --list or --cancel: connect to controllers instead of brokers")
                 .help_heading("Connection"),
         )
         .next_help_heading("Actions")
         .args([
-            flag("generate", "Propose where the partitions could go"),
-            flag("execute", "Start to move the partitions"),
-            flag("verify", "Show how far the moves are; when all are done, take the throttles away"),
-            flag("cancel", "Stop moves, and let the partitions stay where they were"),
-            flag("list", "List the moves of the cluster"),
+            flag("generate", "Propose a reassignment plan"),
+            flag("execute", "Start a reassignment"),
+            flag("verify", "Show progress; remove throttles when done"),
+            flag("cancel", "Cancel a reassignment"),
+            flag("list", "List active reassignments"),
         ])
-        .next_help_heading("What to move, by flags")
+        .next_help_heading("Plan from options")
         .args([
-            value("topic", "TOPIC", "The topic, or a regular expression; may be repeated. TOPIC:0,2 means some of its partitions"),
-            value("to-brokers", "ID,...", "Spread the partitions over these brokers, by bytes, racks and leaders"),
-            value("remove-broker", "ID,...", "Move all away from these brokers, of all topics or those that --topic names"),
-            value("replication-factor", "N", "Give each partition so many replicas"),
+            value("topic", "TOPIC", "Topic name or regular expression. Use TOPIC:0,2 to select partitions; may be repeated"),
+            value("to-brokers", "ID,...", "Spread the partitions over these brokers. Balances size, racks and leaders"),
+            value("remove-broker", "ID,...", "Move all replicas off these brokers. Use --topic to limit the topics"),
+            value("replication-factor", "N", "Change the replication factor"),
         ])
-        .next_help_heading("What to move, by files")
+        .next_help_heading("Plan from files")
         .args([
-            file("reassignment-json-file", "The replicas of each partition, for --execute, --verify and --cancel").long_help(
-                "The replicas of each partition, for --execute, --verify and --cancel: {\"version\":1,\"partitions\":[{\"topic\":\"orders\",\
-                 \"partition\":0,\"replicas\":[1,2],\"log_dirs\":[\"any\",\"/data/2\"]}]}. Without log_dirs the brokers choose",
+            file("reassignment-json-file", "Read the plan from a JSON file").long_help(
+                "Plan for --execute, --verify and --cancel. Format: {\"version\": 1, \"partitions\": [{\"topic\": \"orders\", \
+                 \"partition\": 0, \"replicas\": [1,2], \"log_dirs\": [\"any\", \"/data/2\"]}]}. log_dirs is optional",
             ),
-            file("topics-to-move-json-file", "The topics for --generate: {\"version\":1,\"topics\":[{\"topic\":\"orders\"}]}"),
-            value("broker-list", "ID,...", "The brokers for --generate with a file of topics"),
-            flag("disable-rack-aware", "With --generate: do not look at the brokers' racks"),
+            file("topics-to-move-json-file", "Topics for --generate. Format: {\"version\":1,\"topics\":[{\"topic\":\"orders\"}]}"),
+            value("broker-list", "ID,...", "Target brokers for --topics-to-move-json-file"),
+            flag("disable-rack-aware", "With --generate: ignore racks when placing replicas"),
         ])
-        .next_help_heading("How to move")
+        .next_help_heading("Execution")
         .args([
-            value("throttle", "BYTES", "The most bytes a second between brokers, such as 10m; --verify takes the limit away"),
-            value("replica-alter-log-dirs-throttle", "BYTES", "The same between the directories of one broker"),
-            flag("additional", "Start although other moves are under way, or change the throttles of these"),
-            flag("preserve-throttles", "With --verify and --cancel: leave the throttles as they are"),
-            flag("disallow-replication-factor-change", "Refuse a plan that changes how many replicas a partition has"),
-            value("timeout", "MS", "With --execute and --cancel: the most time until moves between directories begin [default: 10000]; else: to wait for a broker"),
-            optional_value("watch", "SECONDS", "With --execute and --verify: follow the moves to their end [default: every 2]"),
-            flag("dry-run", "With --execute and --cancel: show what would be done, and do nothing"),
+            value("throttle", "BYTES", "Limit in bytes per second, such as 10m. Applies between brokers until --verify removes it"),
+            value("replica-alter-log-dirs-throttle", "BYTES", "Limit in bytes per second between the directories of one broker"),
+            flag("additional", "Start even if other reassignments are active, or change their throttles"),
+            flag("preserve-throttles", "With --verify or --cancel: keep the throttles"),
+            flag("disallow-replication-factor-change", "Reject a plan that changes a replication factor"),
+            value(
+                "timeout",
+                "MS",
+                "Connection timeout. With --execute or --cancel: time to wait for moves between directories to start [default: 10000]",
+            ),
+            optional_value(
+                "watch",
+                "SECONDS",
+                "Show progress until the moves complete. For --execute and --verify [default: every 2 seconds]",
+            ),
+            flag("dry-run", "Preview the changes without applying them"),
         ])
         .after_help(
             "Examples:\n  \

@@ -38,32 +38,32 @@ const OF_CLUSTER: [&str; 11] = [
 ];
 
 pub(super) fn command() -> Command {
-    let command = args::command("restore", "Bring back a cluster, or one deleted topic, from its bucket")
+    let command = args::command("restore", "Restore a cluster or a deleted topic from a backup")
         .args([
-            value("from", "URL", "The bucket and prefix, or the directory, of the cluster").value_hint(ValueHint::DirPath),
-            file("config", "The server.properties of the node to restore"),
-            file("remote-config", "Properties whose rsm.config.* have the bucket's login and encryption keys [default: --config]"),
-            flag("keep-expired", "Set retention.ms=-1 on the restored topics, so that an old backup's records are not deleted"),
-            flag("dry-run", "Only say where each partition would end, and what the bucket lacks"),
+            value("from", "URL", "Backup location: bucket URL or directory").value_hint(ValueHint::DirPath),
+            file("config", "server.properties of the node to restore"),
+            file("remote-config", "Bucket credentials and encryption keys. A properties file with rsm.config.* [default: --config]"),
+            flag("keep-expired", "Keep records that are past their retention. Sets retention.ms=-1 on the restored topics"),
+            flag("dry-run", "Show what would be restored and what is missing"),
         ])
-        .next_help_heading("A cluster")
+        .next_help_heading("Cluster restore")
         .args([
-            value("data", "DIR", "Restore into this new directory, for 'ottla serve --data DIR'").value_hint(ValueHint::DirPath),
-            value("nodes", "COUNT", "Restore so many nodes into it, for 'ottla serve --nodes COUNT'"),
-            flag("read-only", "Make a copy that only reads the bucket, and leave the running cluster alone"),
-            value("cluster-id", "ID", "The new cluster's id, the same on all its nodes; see 'ottla storage random-uuid'"),
-            value("brokers", "ID,...", "The ids of the new cluster's brokers [default: the old ones]"),
-            value("of-cluster", "ID", "The cluster to restore [default: the one that owns the bucket]"),
-            value("add-topic", "ID[=NAME]", "Also restore this topic, which the dry run lists as unknown; can be repeated"),
-            flag("standalone", "This controller is the only voter of a dynamic quorum"),
-            value("initial-controllers", "VOTERS", "The voters of a dynamic quorum, as ID@HOST:PORT:DIRECTORY,..."),
-            flag("no-initial-controllers", "This controller joins a dynamic quorum later"),
-            value("add-scram", "CREDENTIAL", "A user to add, as for kafka-storage format; the same on all voters"),
+            value("data", "DIR", "Restore into this new directory. Start it with 'ottla serve --data DIR'").value_hint(ValueHint::DirPath),
+            value("nodes", "COUNT", "Number of nodes to restore, for 'ottla serve --nodes COUNT'"),
+            flag("read-only", "Create a copy that never writes to the bucket. The running cluster is not affected"),
+            value("cluster-id", "ID", "New cluster ID, the same on all nodes. See 'ottla storage random-uuid'"),
+            value("brokers", "ID,...", "Broker IDs of the new cluster [default: the original IDs]"),
+            value("of-cluster", "ID", "Cluster to restore [default: the owner of the bucket]"),
+            value("add-topic", "ID[=NAME]", "Also restore a topic that --dry-run lists as unknown. May be repeated"),
+            flag("standalone", "Make this controller the only voter of a dynamic quorum"),
+            value("initial-controllers", "VOTERS", "Initial voters of a dynamic quorum, as ID@HOST:PORT:DIRECTORY,..."),
+            flag("no-initial-controllers", "Join a dynamic quorum later"),
+            value("add-scram", "CREDENTIAL", "Add a SCRAM user, as in 'kafka-storage format'. Use the same value on all voters"),
         ])
-        .next_help_heading("A deleted topic")
+        .next_help_heading("Topic restore")
         .args([
-            value("topic", "TOPIC", "Bring this topic back into the running cluster"),
-            value("topic-id", "ID", "Which one, if several of that name were deleted"),
+            value("topic", "TOPIC", "Restore a deleted topic into the running cluster"),
+            value("topic-id", "ID", "Topic ID, if several deleted topics have the same name"),
         ])
         .args(connection_args())
         .after_help(

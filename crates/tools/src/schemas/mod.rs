@@ -41,7 +41,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let options = Options::parse_among(crate::other_tools, command(), &words, false).map_err(advised)?;
     session.choose(&options);
     if options.has("help") {
-        return crate::help(session, command(), true, true);
+        return crate::help(session, command(), options.typed());
     }
     if options.has("version") {
         // Users may take this flag for the version of a subject.

@@ -11,89 +11,101 @@ use crate::suggest;
 
 pub(crate) struct Action {
     pub(crate) name: &'static str,
+    about: &'static str,
     /// Those in brackets are optional.
     pub(crate) operands: &'static [&'static str],
     flags: &'static [&'static str],
 }
 
 pub(crate) const ACTIONS: &[Action] = &[
-    Action { name: "list", operands: &["[SUBJECT]"], flags: &["prefix", "deleted"] },
-    Action { name: "show", operands: &["[SUBJECT]", "[VERSION]"], flags: &["id", "deleted"] },
+    Action { name: "list", about: "List subjects or versions (the default)", operands: &["[SUBJECT]"], flags: &["prefix", "deleted"] },
+    Action { name: "show", about: "Print a schema", operands: &["[SUBJECT]", "[VERSION]"], flags: &["id", "deleted"] },
     Action {
         name: "register",
+        about: "Register a schema",
         operands: &["FILE"],
         flags: &["subject", "format", "include", "reference", "normalize", "strict", "dry-run"],
     },
     Action {
         name: "check",
+        about: "Check a schema for compatibility",
         operands: &["FILE"],
         flags: &["subject", "format", "include", "reference", "normalize", "against", "against-include", "level", "strict", "allow-new"],
     },
     Action {
         name: "diff",
+        about: "Compare two versions or files",
         operands: &["SUBJECT", "[VERSION|FILE]", "[VERSION|FILE]"],
         flags: &["format", "include", "reference", "deleted"],
     },
-    Action { name: "delete", operands: &["SUBJECT", "[VERSION]"], flags: &["permanent", "dry-run"] },
-    Action { name: "config", operands: &["[SUBJECT]"], flags: &["level", "reset", "global", "allow-new"] },
-    Action { name: "mode", operands: &["[SUBJECT]"], flags: &["set", "reset", "global", "allow-new", "force"] },
+    Action {
+        name: "delete",
+        about: "Delete a subject or a version",
+        operands: &["SUBJECT", "[VERSION]"],
+        flags: &["permanent", "dry-run"],
+    },
+    Action {
+        name: "config",
+        about: "Show or set the compatibility level",
+        operands: &["[SUBJECT]"],
+        flags: &["level", "reset", "global", "allow-new"],
+    },
+    Action {
+        name: "mode",
+        about: "Show or set the mode",
+        operands: &["[SUBJECT]"],
+        flags: &["set", "reset", "global", "allow-new", "force"],
+    },
 ];
 
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 
 pub(crate) fn command() -> Command {
     let usages: Vec<String> = ACTIONS.iter().map(|action| format!("ottla schemas {} {}", action.name, action.operands.join(" "))).collect();
-    let command = args::command("schemas", "List, show, register, compare, check and delete schemas")
+    let commands: String =
+        ACTIONS.iter().map(|action| format!("\n  {} {}  {}", action.name, action.operands.join(" "), action.about)).collect();
+    let command = args::command("schemas", "Manage schemas in a Schema Registry")
         .override_usage(usages.join("\n       "))
-        .arg(Arg::new("schemas-action").value_name("ACTION").help("What to do [default: list]"))
-        .next_help_heading("To read")
+        .arg(Arg::new("schemas-action").value_name("ACTION").help("Command to run [default: list]"))
+        .next_help_heading("List and show")
         .args([
-            value("prefix", "TEXT", "List only the subjects that begin with this"),
-            value("id", "ID|GUID", "Show the schema with this id, as records name it"),
-            flag("deleted", "Include what was soft deleted"),
+            value("prefix", "TEXT", "List only subjects with this prefix"),
+            value("id", "ID|GUID", "Show the schema with this ID"),
+            flag("deleted", "Include soft-deleted subjects and versions"),
         ])
-        .next_help_heading("For a file")
+        .next_help_heading("Register and check")
         .args([
-            value("subject", "SUBJECT", "The subject of the file, such as orders-value for the values of the topic orders"),
-            value("format", "FORMAT", "The format of the file [default: by its extension or its text]")
+            value("subject", "SUBJECT", "Subject name, such as orders-value"),
+            value("format", "FORMAT", "Schema format [default: detected from the file]")
                 .value_parser(["avro", "protobuf", "json"])
                 .ignore_case(true),
-            value("include", "DIR", "A folder with files that it imports, besides its own; may be repeated").value_hint(ValueHint::DirPath),
-            value("reference", "NAME=SUBJECT[@VERSION]", "Take this import from the registry, and not from a file; may be repeated"),
-            flag("normalize", "Let the registry normalize the schema"),
-            file("against", "Check against this earlier file, without a registry; may be repeated, the oldest first"),
-            value("against-include", "DIR", "A folder with the imports of the earlier file [default: as --include, in its own tree]")
+            value("include", "DIR", "Additional directory to search for imports. May be repeated").value_hint(ValueHint::DirPath),
+            value("reference", "NAME=SUBJECT[@VERSION]", "Resolve an import from the registry instead of a file. May be repeated"),
+            flag("normalize", "Normalize the schema in the registry"),
+            file("against", "Check against a local file instead of the registry. May be repeated, oldest first"),
+            value("against-include", "DIR", "Import directory for the --against file [default: --include, relative to that file's tree]")
                 .value_hint(ValueHint::DirPath),
-            value("level", "LEVEL", "The level of compatibility that check demands, or that config sets")
-                .value_parser(Level::ALL.map(Level::name))
-                .ignore_case(true),
-            flag("strict", "Fail on warnings of changes that are compatible but harm records"),
+            value("level", "LEVEL", "Compatibility level to check or set").value_parser(Level::ALL.map(Level::name)).ignore_case(true),
+            flag("strict", "Fail on warnings about compatible but harmful changes"),
             flag("allow-new", "Accept a subject that does not exist yet"),
         ])
-        .next_help_heading("To change")
+        .next_help_heading("Changes")
         .args([
-            flag("dry-run", "Only say what register or delete would do"),
-            flag("permanent", "Destroy what was soft deleted; records with its ids become unreadable"),
+            flag("dry-run", "Preview the changes without applying them"),
+            flag("permanent", "Permanently delete soft-deleted schemas. Records that use them become unreadable"),
             value("set", "MODE", "Set the mode").value_parser(MODES).ignore_case(true),
-            flag("force", "Set the mode IMPORT although there are schemas"),
-            flag("reset", "Remove the subject's own config or mode, so that it inherits again"),
+            flag("force", "Set IMPORT mode even if schemas exist"),
+            flag("reset", "Remove the subject's config or mode override"),
             flag("global", "Change the config or mode of the whole registry"),
         ])
         .next_help_heading("Connection")
         .args(schema_registry::args())
         .args([
-            file("command-config", "Properties file with schema.registry.url, the login and TLS"),
-            args::wait_limit("The most time to wait for each call to the registry"),
+            file("command-config", "Properties file with schema.registry.url, credentials and TLS settings"),
+            args::wait_limit("Request timeout"),
         ])
-        .after_help(
-            "Where nothing names a registry, the tool asks http://localhost:8081.\n\n\
-             Exit codes of check:\n  \
-             0  Compatible\n  \
-             1  Incompatible, or warnings with --strict\n  \
-             2  A mistake in the arguments\n  \
-             3  The registry has not confirmed it, or takes no schemas now\n  \
-             4  The file is not a valid schema\n  \
-             5  The subject does not exist\n\n\
+        .after_help(format!(
+            "Commands:{commands}\n\n\
              Examples:\n  \
              ottla schemas\n  \
              ottla schemas show orders-value 2\n  \
@@ -104,8 +116,8 @@ pub(crate) fn command() -> Command {
              ottla schemas diff orders-value 1 2\n  \
              ottla schemas delete orders-value 1 --dry-run\n  \
              ottla schemas config orders-value --level FULL_TRANSITIVE\n  \
-             ottla schemas mode --global --set READONLY",
-        );
+             ottla schemas mode --global --set READONLY"
+        ));
     args::with_general_args(command)
 }
 

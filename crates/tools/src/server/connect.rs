@@ -31,35 +31,34 @@ fn command(name: &'static str, about: &'static str, files: &'static str, example
     args::command(name, about)
         .args([
             Arg::new("file").value_name("FILE").value_hint(ValueHint::FilePath).help(files),
-            flag("daemon", "Leave the worker running, apart from this terminal, and come back when it is ready"),
-            args::wait_limit("With -daemon: the most time to wait until the worker is ready [default: 60000]"),
+            flag("daemon", "Run in the background, and return when ready"),
+            args::wait_limit("With -daemon: startup timeout [default: 60000]"),
         ])
         .after_help(format!("Examples:\n  {name} {example}"))
 }
 
 fn standalone_command() -> Command {
-    let (about, files) = ("Run a single worker of Kafka Connect", "The worker's properties, and then a file for each connector");
+    let (about, files) = ("Run a standalone Kafka Connect worker", "Worker properties file, followed by one file per connector");
     let command = command(STANDALONE.name, about, files, "worker.properties source.properties sink.json");
     args::with_general_args(command.mut_arg("file", |file| file.num_args(0..)))
 }
 
 fn distributed_command() -> Command {
-    let about = "Run a worker of a Kafka Connect cluster";
-    args::with_general_args(command(DISTRIBUTED.name, about, "The worker's properties", "-daemon worker.properties"))
+    let about = "Run a distributed Kafka Connect worker";
+    args::with_general_args(command(DISTRIBUTED.name, about, "Worker properties file", "-daemon worker.properties"))
 }
 
 fn mirror_command() -> Command {
-    let command =
-        command(MIRROR_MAKER.name, "Run MirrorMaker 2", "The properties of the clusters and flows", "mm2.properties --clusters B");
-    args::with_general_args(command.arg(values("clusters", "ALIAS", "Run only the flows to these clusters")))
+    let command = command(MIRROR_MAKER.name, "Run MirrorMaker 2", "MirrorMaker 2 properties file", "mm2.properties --clusters B");
+    args::with_general_args(command.arg(values("clusters", "ALIAS", "Replicate only to these clusters")))
 }
 
 fn topics_command() -> Command {
-    let command = args::command(INTERNAL_TOPICS.name, "Create the topics of a Kafka Connect cluster")
+    let command = args::command(INTERNAL_TOPICS.name, "Create the internal topics of a Kafka Connect cluster")
         .args([
             TOPICS_COMMANDS.arg(),
-            args::file("worker-config", "The properties of a distributed worker"),
-            args::wait_limit("The most time to wait for a broker, and for each call [default: as in Kafka]"),
+            args::file("worker-config", "Worker properties file"),
+            args::wait_limit("Timeout for connecting and for each request. The default is 60000 in most tools"),
         ])
         .after_help("Examples:\n  connect-internal-topics create --worker-config worker.properties");
     args::with_general_args(command)

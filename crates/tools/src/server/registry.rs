@@ -24,9 +24,9 @@ const REGISTRY: Daemon =
 fn start_command() -> Command {
     let command = args::command("schema-registry-start", "Run a Schema Registry with a properties file")
         .args([
-            Arg::new("file").value_name("FILE").value_hint(ValueHint::FilePath).help("The registry's schema-registry.properties"),
-            flag("daemon", "Leave the registry running, apart from this terminal, and come back when it is ready"),
-            args::wait_limit("With -daemon: the most time to wait until the registry is ready [default: 60000]"),
+            Arg::new("file").value_name("FILE").value_hint(ValueHint::FilePath).help("Path to schema-registry.properties"),
+            flag("daemon", "Run in the background, and return when ready"),
+            args::wait_limit("With -daemon: startup timeout [default: 60000]"),
         ])
         .after_help("Examples:\n  schema-registry-start -daemon schema-registry.properties");
     args::with_general_args(command)
@@ -40,7 +40,7 @@ fn start(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 fn stop_command() -> Command {
-    let command = args::command("schema-registry-stop", "Stop the registries that schema-registry-start runs on this machine")
-        .arg(args::wait_limit("Wait this long at most until the registries have ended [default: 20000]"));
+    let command = args::command("schema-registry-stop", "Stop registries started by schema-registry-start")
+        .arg(args::wait_limit("Time to wait for shutdown [default: 20000]"));
     args::with_general_args(command)
 }

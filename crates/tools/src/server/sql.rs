@@ -29,19 +29,19 @@ pub(crate) const RUN_KSQL_TEST: Tool = Tool { name: "run-ksql-test", parser: Par
 const SERVER: Daemon = Daemon { noun: "server", command: "sql", ready: "sql ", output: "ksql.out" };
 
 fn shell_command() -> Command {
-    let command = args::command(KSQL.name, "Run SQL on a server, as ksqlDB's shell does")
+    let command = args::command(KSQL.name, "Run a ksqlDB-compatible SQL shell")
         .args([
-            Arg::new("server").value_name("URL").value_hint(ValueHint::Url).help("The server [default: http://localhost:8088]"),
-            value("execute", "TEXT", "Run these statements, and end").short('e'),
-            file("file", "Run the statements of this file, and end").short('f'),
-            value("define", "NAME=VALUE", "Define a variable; may be repeated").short('d'),
-            value("query-row-limit", "COUNT", "End each query after so many rows"),
-            value("query-timeout", "MS", "End each query after this time"),
-            file("config-file", "Properties file with ssl.* for the server's port, and properties for each statement"),
-            value("user", "USER", "The user of the server").short('u').alias("confluent-api-key"),
-            value("password", "TEXT", "That user's password").short('p').alias("confluent-api-secret"),
-            value("token", "TEXT", "A bearer token, in the place of user and password").short('t'),
-            args::wait_limit("The most time to wait for each answer"),
+            Arg::new("server").value_name("URL").value_hint(ValueHint::Url).help("Server URL [default: http://localhost:8088]"),
+            value("execute", "TEXT", "Run these statements and exit").short('e'),
+            file("file", "Run the statements in a file and exit").short('f'),
+            value("define", "NAME=VALUE", "Define a variable for ${NAME}. May be repeated").short('d'),
+            value("query-row-limit", "COUNT", "Maximum rows per query"),
+            value("query-timeout", "MS", "Maximum run time per query"),
+            file("config-file", "Properties file with TLS and query settings"),
+            value("user", "USER", "SQL server username").short('u').alias("confluent-api-key"),
+            value("password", "TEXT", "SQL server password").short('p').alias("confluent-api-secret"),
+            value("token", "TEXT", "Bearer token, instead of a username and password").short('t'),
+            args::wait_limit("Request timeout"),
         ])
         .after_help("Examples:\n  ksql http://localhost:8088\n  ksql --execute 'SHOW STREAMS;' --output JSON");
     let formats = PossibleValuesParser::new(["plain", "table", "json", "tabular"]);
@@ -79,10 +79,10 @@ fn become_sql(tool: &str, options: &Options, mut words: Vec<String>, secrets: &[
 fn start_command() -> Command {
     let command = args::command(KSQL_START.name, "Run a SQL server with a properties file")
         .args([
-            Arg::new("file").value_name("FILE").value_hint(ValueHint::FilePath).help("The server's ksql-server.properties"),
-            file("queries-file", "Run only the statements of this file, and open no port"),
-            flag("daemon", "Leave the server running, apart from this terminal, and come back when it is ready"),
-            args::wait_limit("With -daemon: the most time to wait until the server is ready [default: 60000]"),
+            Arg::new("file").value_name("FILE").value_hint(ValueHint::FilePath).help("Path to ksql-server.properties"),
+            file("queries-file", "Run this file in headless mode, without a REST API"),
+            flag("daemon", "Run in the background, and return when ready"),
+            args::wait_limit("With -daemon: startup timeout [default: 60000]"),
         ])
         .after_help("Examples:\n  ksql-server-start -daemon ksql-server.properties");
     args::with_general_args(command)
@@ -97,17 +97,17 @@ fn start(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 fn stop_command() -> Command {
-    let command = args::command(KSQL_STOP.name, "Stop the servers that ksql-server-start runs on this machine")
-        .arg(args::wait_limit("Wait this long at most until the servers have ended [default: 20000]"));
+    let command = args::command(KSQL_STOP.name, "Stop servers started by ksql-server-start")
+        .arg(args::wait_limit("Time to wait for shutdown [default: 20000]"));
     args::with_general_args(command)
 }
 
 fn runner_command() -> Command {
     let command = args::command(KSQL_TEST_RUNNER.name, "Test SQL statements with records from files")
         .args([
-            file("sql-file", "The statements").short('s'),
-            file("input-file", "JSON with the records that go in").short('i'),
-            file("output-file", "JSON with the records that must come out").short('o'),
+            file("sql-file", "File with the SQL statements").short('s'),
+            file("input-file", "JSON file with input records").short('i'),
+            file("output-file", "JSON file with expected output records").short('o'),
         ])
         .after_help("Examples:\n  ksql-test-runner -s orders.sql -i inputs.json -o outputs.json");
     args::with_general_args(command).mut_arg("help", |help| help.short('h'))
@@ -125,10 +125,10 @@ fn runner(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 fn folder_command() -> Command {
     let folder = |name, alias, help| value(name, "DIR", help).alias(alias).value_hint(ValueHint::DirPath);
-    let command = args::command(RUN_KSQL_TEST.name, "Run the SQL tests of a folder")
+    let command = args::command(RUN_KSQL_TEST.name, "Run the SQL tests in a directory")
         .args([
-            folder("test-directory", "td", "The folder whose .sql files have the tests"),
-            folder("temp-folder", "tf", "Changes nothing here, because the tests keep their state in memory"),
+            folder("test-directory", "td", "Directory with .sql test files"),
+            folder("temp-folder", "tf", "Ignored, because tests run in memory"),
         ])
         .after_help("Examples:\n  run-ksql-test -td tests -tf /tmp");
     args::with_general_args(command)

@@ -28,13 +28,13 @@ const BROKER: Daemon = Daemon { noun: "broker", command: "serve", ready: "ottla 
 fn command() -> Command {
     let command = args::command("kafka-server-start", "Run a broker or controller with a properties file")
         .args([
-            Arg::new("file").value_name("FILE").value_hint(clap::ValueHint::FilePath).help("The node's server.properties"),
-            value("override", "NAME=VALUE", "A property that goes before the file's; may be repeated"),
-            flag("daemon", "Leave the node running, apart from this terminal, and come back when it is ready").long_help(
-                "Leave the node running, apart from this terminal, and come back when it is ready. What it prints goes to kafkaServer.out in \
-                 $LOG_DIR, else in $XDG_STATE_HOME/ottla (most often ~/.local/state/ottla)",
+            Arg::new("file").value_name("FILE").value_hint(clap::ValueHint::FilePath).help("Path to server.properties"),
+            value("override", "NAME=VALUE", "Override a property from the file. May be repeated"),
+            flag("daemon", "Run in the background, and return when ready").long_help(
+                "Run in the background, and return when ready. Output goes to kafkaServer.out in $LOG_DIR, or else in \
+                 $XDG_STATE_HOME/ottla (usually ~/.local/state/ottla)",
             ),
-            args::wait_limit("With -daemon: the most time to wait until the node is ready [default: 60000]"),
+            args::wait_limit("With -daemon: startup timeout [default: 60000]"),
         ])
         .after_help(
             "Examples:\n  \

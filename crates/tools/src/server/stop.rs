@@ -26,13 +26,13 @@ static SIGNALS: [(&str, Signal); 5] =
     [("TERM", Signal::TERM), ("INT", Signal::INT), ("HUP", Signal::HUP), ("QUIT", Signal::QUIT), ("KILL", Signal::KILL)];
 
 fn command() -> Command {
-    let command = args::command("kafka-server-stop", "Stop the brokers and controllers that kafka-server-start runs on this machine")
+    let command = args::command("kafka-server-stop", "Stop brokers and controllers started by kafka-server-start")
         .args([
-            value("node-id", "ID", "Only the node with this id (node.id); goes before --process-role"),
-            value("process-role", "ROLE", "Only nodes with this role (process.roles): broker or controller"),
-            args::wait_limit("Wait this long at most until the nodes have ended [default: do not wait]"),
+            value("node-id", "ID", "Stop only the node with this ID. Takes precedence over --process-role"),
+            value("process-role", "ROLE", "Stop only nodes with this role: broker or controller"),
+            args::wait_limit("Time to wait for shutdown [default: do not wait]"),
         ])
-        .after_help("The variable SIGNAL names another signal than TERM, which lets a node end in good order.");
+        .after_help("Set the SIGNAL environment variable to send a different signal.");
     args::with_general_args(command)
 }
 

@@ -13,41 +13,37 @@ use crate::session::Session;
 pub(super) fn command() -> Command {
     let command = args::command("kafka-share-groups", "List, describe and delete share groups, and reset their offsets")
         .args(connection_args())
-        .arg(value("timeout", "MS", "The most time a call may take, in milliseconds [default: 30000]").help_heading("Connection"))
+        .arg(value("timeout", "MS", "Request timeout [default: 30000]").help_heading("Connection"))
         .next_help_heading("Actions")
         .args([
-            flag("list", "List the groups"),
-            flag("describe", "Show where a group stands in each partition, and its lag (or its --members, or its --state)"),
-            flag("delete", "Delete groups, with all their offsets"),
-            flag("reset-offsets", "Set where a group starts to read; the group must have no members"),
-            flag("delete-offsets", "Make a group forget the topics that --topic names"),
+            flag("list", "List groups"),
+            flag("describe", "Show a group's start offsets and lag. See also --members and --state"),
+            flag("delete", "Delete groups and their offsets"),
+            flag("reset-offsets", "Reset the start offsets of an inactive group"),
+            flag("delete-offsets", "Delete a group's offsets for the given topics"),
         ])
         .next_help_heading("Groups and topics")
         .args([
-            value("group", "GROUP", "The group; may be repeated with --describe and --delete"),
-            flag("all-groups", "All share groups"),
-            value("topic", "TOPIC", "The topic; may be repeated. With --reset-offsets also TOPIC:0,1,2 for some partitions"),
-            flag("all-topics", "With --reset-offsets: all topics that the group reads"),
+            value("group", "GROUP", "Group ID. May be repeated with --describe and --delete"),
+            flag("all-groups", "Select all share groups"),
+            value("topic", "TOPIC", "Topic name. May be repeated; with --reset-offsets, use TOPIC:0,1,2 to select partitions"),
+            flag("all-topics", "With --reset-offsets: select all topics that the group reads"),
         ])
         .next_help_heading("List and describe")
         .args([
-            flag("offsets", "With --describe: start offset and lag of each partition (the default)"),
-            flag("members", "With --describe: the members and their partitions"),
-            optional_value(
-                "state",
-                "STATE,...",
-                "With --describe: the group's state. With --list: show states, or only groups in these (Stable, Empty, Dead)",
-            ),
-            flag("verbose", "With --describe: more columns (epochs)"),
+            flag("offsets", "With --describe: show start offsets and lag (the default)"),
+            flag("members", "With --describe: show members and assignments"),
+            optional_value("state", "STATE,...", "Show the group state. With --list, optionally filter by state (Stable, Empty, Dead)"),
+            flag("verbose", "With --describe: also show epochs"),
         ])
         .next_help_heading("Reset offsets")
         .args([
-            flag("dry-run", "Only show what would be done"),
-            flag("execute", "Do it"),
+            flag("dry-run", "Preview the changes without applying them"),
+            flag("execute", "Apply the reset"),
             reset_flags::to_earliest(),
             reset_flags::to_latest(),
             reset_flags::to_datetime(),
-            flag("to-current", "To the group's start offset; later records are delivered again"),
+            flag("to-current", "Reset to the current start offset. Later records are delivered again"),
             reset_flags::to_offset(),
             reset_flags::from_file(),
             reset_flags::export(),

@@ -18,27 +18,28 @@ pub(crate) const ROLES: [(&str, &str); 2] = [("produce", "producer"), ("consume"
 
 const HEADING: &str = "Who and what";
 const PRINCIPAL: Operand =
-    Operand { names: Names::Principal, usage: "USER", help: "A user, a principal such as User:alice, or '*' for all" };
+    Operand { names: Names::Principal, usage: "USER", help: "Username, principal such as User:alice, or '*' for all" };
 const OPERATIONS: Operand = Operand {
     names: Names::Operations,
     usage: "OPERATIONS",
-    help: "Such as read,describe or all. To allow also produce or consume, for all that such a client needs",
+    help: "Operations, such as read,describe or all. Allow rules also accept produce and consume",
 };
 const RESOURCES: Operand = Operand {
     names: Names::Resource,
     usage: "RESOURCE...",
-    help: "topic NAME, group NAME, transactional-id ID, delegation-token ID, user-principal NAME or cluster. The name '*' means all",
+    help: "Resource, such as 'topic orders', 'group readers' or 'cluster'. Other types are transactional-id, delegation-token and \
+         user-principal. Use '*' for all names",
 };
 
 pub(super) const LIST: Short = Short {
     nouns: &["acls", "acl"],
     verbs: &["list", "ls"],
-    about: "List the ACLs, or those of a user or of resources",
+    about: "List ACLs",
     operands: &[Operand { usage: "[USER]", ..PRINCIPAL }, Operand { usage: "[RESOURCE]...", ..RESOURCES }],
     tool: &crate::acls::TOOL,
     action: Some("list"),
     flags: Flags::Only(&["Resources", "principal"]),
-    own_flags: || vec![prefixed(), value("principal", "PRINCIPAL", "Only ACLs of this principal; may be repeated").help_heading(HEADING)],
+    own_flags: || vec![prefixed(), value("principal", "PRINCIPAL", "Filter by principal. May be repeated").help_heading(HEADING)],
     letters: &[],
     examples: &[("alice topic orders", "--list --principal User:alice --topic orders")],
     translate: |sentence| {
@@ -51,7 +52,7 @@ pub(super) const LIST: Short = Short {
 
 pub(super) const ALLOW: Short = Short {
     verbs: &["allow"],
-    about: "Allow a user operations on resources",
+    about: "Grant a user access to resources",
     operands: &[PRINCIPAL, OPERATIONS, RESOURCES],
     action: Some("add"),
     flags: Flags::Only(&["Resources", "allow-principal", "allow-host", "operation", "producer", "consumer", "idempotent", "dry-run"]),
@@ -70,7 +71,7 @@ pub(super) const ALLOW: Short = Short {
 
 pub(super) const DENY: Short = Short {
     verbs: &["deny"],
-    about: "Deny a user operations on resources, whatever other ACLs allow",
+    about: "Deny a user access to resources",
     flags: Flags::Only(&["Resources", "deny-principal", "deny-host", "operation", "dry-run"]),
     examples: &[("bob write topic orders", "--add --deny-principal User:bob --operation Write --topic orders")],
     translate: |sentence| rule(sentence, "deny"),
@@ -79,10 +80,10 @@ pub(super) const DENY: Short = Short {
 
 pub(super) const REMOVE: Short = Short {
     verbs: &["remove", "rm", "delete"],
-    about: "Remove the ACLs that 'allow' adds with the same words, or with --deny those of 'deny'",
+    about: "Remove ACLs",
     action: Some("remove"),
     flags: Flags::Only(&["Resources", "operation", "producer", "consumer", "idempotent", "force", "dry-run"]),
-    own_flags: || vec![prefixed(), host(), flag("deny", "Remove ACLs that deny, in place of those that allow").help_heading(HEADING)],
+    own_flags: || vec![prefixed(), host(), flag("deny", "Remove deny rules instead of allow rules").help_heading(HEADING)],
     examples: &[
         ("alice produce topic orders --dry-run", "--remove --allow-principal User:alice --producer --topic orders --dry-run"),
         ("bob write topic orders --deny --yes", "--remove --deny-principal User:bob --operation Write --topic orders --yes"),
@@ -95,11 +96,11 @@ pub(super) const REMOVE: Short = Short {
 };
 
 fn prefixed() -> Arg {
-    flag("prefixed", "The names stand for all that begin so").help_heading("Resources")
+    flag("prefixed", "Treat resource names as prefixes").help_heading("Resources")
 }
 
 fn host() -> Arg {
-    value("host", "ADDRESS", "From this IP address or network only; may be repeated [default: *]").help_heading(HEADING)
+    value("host", "ADDRESS", "Client IP address or network [default: *]. May be repeated").help_heading(HEADING)
 }
 
 /// Translates `USER OPERATIONS RESOURCE...`. `side` is `allow` or `deny`.

@@ -9,16 +9,16 @@ use crate::{secret_text, suggest};
 const TYPE: Operand = Operand {
     names: Names::EntityType,
     usage: "TYPE",
-    help: "topic, broker, group, user, client, ip, broker-logger or client-metrics; or without a name broker-defaults, user-defaults, \
-           client-defaults or ip-defaults",
+    help: "topic, broker, group, user, client, ip, broker-logger or client-metrics. The types broker-defaults, user-defaults, \
+         client-defaults and ip-defaults take no name",
 };
-const ENTITY: Operand = Operand { names: Names::Entity, usage: "NAME", help: "The topic, the id of the broker, the user and so on" };
+const ENTITY: Operand = Operand { names: Names::Entity, usage: "NAME", help: "Entity name, such as a topic name or broker ID" };
 
 pub(super) const GET: Short = Short {
     nouns: &["configs", "config"],
     verbs: &["get", "describe", "show", "list", "ls"],
     about: "Show the configs of topics, brokers, groups, users or clients",
-    operands: &[TYPE, Operand { usage: "[NAME]...", help: "The topics, brokers and so on [default: all of the type]", ..ENTITY }],
+    operands: &[TYPE, Operand { usage: "[NAME]...", help: "Entity names [default: all of the type]", ..ENTITY }],
     tool: &crate::configs::TOOL,
     action: Some("describe"),
     flags: Flags::Only(&["Entities", "Describe"]),
@@ -37,11 +37,11 @@ pub(super) const GET: Short = Short {
 
 pub(super) const SET: Short = Short {
     verbs: &["set"],
-    about: "Set configs of a topic, broker, group, user or client",
+    about: "Set configs on a topic, broker, group, user or client",
     operands: &[
         TYPE,
         ENTITY,
-        Operand { names: Names::NewConfig, usage: "CONFIG=VALUE...", help: "The configs; durations and sizes may have a unit" },
+        Operand { names: Names::NewConfig, usage: "CONFIG=VALUE...", help: "Configs to set, such as retention.ms=7d" },
     ],
     action: Some("alter"),
     flags: Flags::Only(&["Entities", "add-config", "add-config-file", "append-config", "subtract-config", "password-file", "dry-run"]),
@@ -72,8 +72,8 @@ pub(super) const SET: Short = Short {
 
 pub(super) const UNSET: Short = Short {
     verbs: &["unset", "delete", "rm"],
-    about: "Go back to the defaults of configs",
-    operands: &[TYPE, ENTITY, Operand { names: Names::Config, usage: "CONFIG...", help: "The names of the configs" }],
+    about: "Reset configs to their defaults",
+    operands: &[TYPE, ENTITY, Operand { names: Names::Config, usage: "CONFIG...", help: "Config names" }],
     flags: Flags::Only(&["Entities", "delete-config", "dry-run"]),
     examples: &[("topic orders retention.ms", "--alter --topic orders --delete-config retention.ms")],
     translate: |sentence| {

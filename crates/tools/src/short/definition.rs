@@ -1,5 +1,6 @@
 //! What defines a short command, and the clap definition that follows from it.
 
+use clap::builder::StyledStr;
 use clap::{Arg, Command};
 
 use super::sentence::Sentence;
@@ -72,8 +73,18 @@ pub(super) enum Flags {
     All,
 }
 
-/// The flags of one letter that all short commands have, if their tool has the flag.
-const LETTERS: [(char, &str); 5] = [('b', "bootstrap-server"), ('X', "command-property"), ('y', "yes"), ('q', "quiet"), ('h', "help")];
+/// The flags of one letter that all short commands have, if their tool has the flag and the command
+/// has no other use for the letter.
+const LETTERS: [(char, &str); 8] = [
+    ('b', "bootstrap-server"),
+    ('X', "command-property"),
+    ('t', "topic"),
+    ('g', "group"),
+    ('o', "output"),
+    ('y', "yes"),
+    ('q', "quiet"),
+    ('h', "help"),
+];
 
 impl Short {
     /// Returns the words after `ottla`, such as `topics create`.
@@ -107,10 +118,11 @@ impl Short {
         // The help begins with what is special about this command.
         inherited.sort_by_key(|arg| matches!(arg.get_help_heading(), Some("Connection" | "General")));
         let flags = own.iter().cloned().chain(inherited).map(|arg| {
-            let letter = self.letters.iter().chain(&LETTERS).find(|(_, id)| arg.get_id() == *id).map(|(letter, _)| *letter);
+            let shared = LETTERS.iter().filter(|(letter, _)| self.letters.iter().all(|(taken, _)| taken != letter));
+            let letter = self.letters.iter().chain(shared).find(|(_, id)| arg.get_id() == *id).map(|(letter, _)| *letter);
             match arg.get_id().as_str() {
                 "bootstrap-server" => arg.short(letter).help(LOCAL_DEFAULT).long_help(LOCAL_DEFAULT),
-                "dry-run" => arg.help("Only show what would be done"),
+                "dry-run" => arg.help("Preview the changes without applying them").long_help(None::<&str>),
                 _ => without_action(arg).short(letter),
             }
         });
@@ -119,7 +131,7 @@ impl Short {
             .override_usage(format!("{} [OPTIONS]", self.usage()))
             .args(operands)
             .args(flags)
-            .after_help(format!("Examples, each followed by Kafka's form:{}", self.examples_in_both_forms()))
+            .after_help(format!("Examples, each followed by the equivalent Kafka command:{}", self.examples_in_both_forms()))
     }
 
     fn examples_in_both_forms(&self) -> String {
@@ -130,14 +142,30 @@ impl Short {
     }
 }
 
+/// Defines what `ottla topics -h` shows: the verbs of the noun. `shorts` are its commands.
+pub(super) fn verbs_overview(shorts: &[&Short]) -> Command {
+    let noun = shorts[0].nouns[0];
+    let verbs: String = shorts.iter().map(|short| format!("\n  {}  {}", short.verbs[0], short.about)).collect();
+    let examples: String =
+        shorts.iter().filter_map(|short| Some(format!("\n  ottla {} {}", short.name(), short.examples.first()?.0))).collect();
+    Command::new("verbs")
+        .about(format!("Manage {}. Run 'ottla {noun} COMMAND -h' for help on a command.", noun.replace("acls", "ACLs")))
+        .override_usage(format!("ottla {noun} COMMAND [OPTIONS]"))
+        .after_help(format!("Commands:{verbs}\n\nExamples:{examples}"))
+}
+
 const LOCAL_DEFAULT: &str =
-    "The brokers to connect to first [default: those of --command-config, a profile or KAFKA_BOOTSTRAP_SERVERS, else localhost:9092]";
+    "Brokers to connect to. Defaults to those from --command-config, a profile or KAFKA_BOOTSTRAP_SERVERS, or else to localhost:9092";
 
 /// Removes a beginning such as "With --create: " from the help of a flag, because the verb says it.
 fn without_action(arg: Arg) -> Arg {
     const ACTIONS: [&str; 5] = ["With --alter", "With --create", "With --describe", "With --list", "With --reset-offsets"];
-    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-    let Some((_, rest)) = help.split_once(": ").filter(|_| ACTIONS.iter().any(|action| help.starts_with(action))) else { return arg };
-    let mut letters = rest.chars();
-    arg.help(letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect::<String>())
+    let shortened = |help: &StyledStr| {
+        let text = help.to_string();
+        let Some((_, rest)) = text.split_once(": ").filter(|_| ACTIONS.iter().any(|action| text.starts_with(action))) else { return text };
+        let mut letters = rest.chars();
+        letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
+    };
+    let (help, long_help) = (arg.get_help().map(shortened).unwrap_or_default(), arg.get_long_help().map(shortened));
+    arg.long_help(long_help.unwrap_or_else(|| help.clone())).help(help)
 }

@@ -45,6 +45,7 @@ pub(crate) fn run(noun: &str, words: &[OsString]) -> Option<Exit> {
         session.hide_secrets_of(&text);
         match form::of(&shorts, &text, session.compat())? {
             Form::Short(short, has_verb) => run_short(&mut session, short, has_verb, &text),
+            Form::Kafkas(_) if text == ["-h"] && !session.compat() => help(&mut session, definition::verbs_overview(&shorts), &text),
             Form::Kafkas(namesake) => tool::parse_and_run(namesake, &mut session, words.to_vec(), print_forms),
         }
     });
@@ -63,7 +64,7 @@ fn run_short(session: &mut Session, short: &Short, has_verb: bool, words: &[Stri
     let typed = Options::parse(command.clone(), words, false)?;
     session.choose(&typed);
     if typed.has("help") {
-        return help(session, command, true, true);
+        return help(session, command, words);
     }
     if typed.has("version") {
         return version(session);
@@ -100,6 +101,6 @@ pub(crate) fn print_forms(session: &mut Session, tool: &Tool) -> io::Result<()> 
     if rows.is_empty() {
         return Ok(());
     }
-    let heading = "Short forms, each with its own --help. They use localhost:9092 if nothing names a cluster:";
+    let heading = "Short forms, each with its own --help. They default to localhost:9092:";
     writeln!(session.out, "\n{}", examples::fitted(&format!("{heading}{rows}"), session.width().unwrap_or(80)))
 }

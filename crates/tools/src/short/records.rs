@@ -126,6 +126,7 @@ fn start(sentence: &mut Sentence) -> Result<(), Usage> {
             sentence.add(properties, "auto.offset.reset=earliest");
         }
         "end" | "latest" | "newest" => sentence.add(properties, "auto.offset.reset=latest"),
+        "json" => return Err(Usage::new("-o means --offset here; use --output json")),
         _ if offset.contains("..") => sentence.add("offset", offset),
         _ => match offset.parse::<i64>() {
             Ok(back @ ..0) => sentence.add("tail", back.unsigned_abs().to_string()),

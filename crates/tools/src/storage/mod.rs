@@ -55,21 +55,26 @@ const COMMANDS: Commands = Commands {
 
 fn command() -> Command {
     with_general_args(
-        args::command("storage", "Format the directories of a node, or show what is in them").args([
+        args::command("storage", "Format or inspect the log directories of a node").args([
             COMMANDS.arg(),
-            file("config", "The node's server.properties (info, format; -c)").alias("c").value_hint(ValueHint::FilePath),
-            value("cluster-id", "ID", "The cluster that the node belongs to (format; -t)").alias("t"),
-            flag("standalone", "The node is the only voter of a new quorum (format; -s)").alias("s"),
-            value("initial-controllers", "ID@HOST:PORT:DIRECTORY,...", "The voters of a new quorum, the same on every node (format; -I)")
-                .alias("I"),
-            flag("no-initial-controllers", "The voters of the quorum are known elsewhere (format; -N)").alias("N"),
-            flag("ignore-formatted", "Leave directories alone that are formatted (format; -g)").alias("g"),
-            value("release-version", "RELEASE", "The release whose feature levels to take (format, version-mapping; -r)").alias("r"),
-            value("feature", "NAME=LEVEL", "A feature's level; may be repeated (format, feature-dependencies; -f)").alias("f"),
+            file("config", "Path to server.properties (-c). For info and format").alias("c").value_hint(ValueHint::FilePath),
+            value("cluster-id", "ID", "Cluster ID to format with (-t)").alias("t"),
+            flag("standalone", "Format as the only voter of a new quorum (-s)").alias("s"),
+            value(
+                "initial-controllers",
+                "ID@HOST:PORT:DIRECTORY,...",
+                "Initial voters of a new quorum (-I). Use the same value on every node",
+            )
+            .alias("I"),
+            flag("no-initial-controllers", "Format without initial voters, to join a quorum later (-N)").alias("N"),
+            flag("ignore-formatted", "Skip directories that are already formatted (-g)").alias("g"),
+            value("release-version", "RELEASE", "Use the feature levels of this release (-r). For format and version-mapping").alias("r"),
+            value("feature", "NAME=LEVEL", "Set a feature level (-f). For format and feature-dependencies; may be repeated").alias("f"),
             value(
                 "add-scram",
                 "MECHANISM=[NAME=VALUE,...]",
-                "A user to begin with: name, password or password-file, and perhaps salt, iterations, saltedpassword; may be repeated (format; -S)",
+                "Add an initial SCRAM user (-S). Keys: name, password or password-file, and optionally salt, iterations and \
+                 saltedpassword; may be repeated",
             )
             .alias("S"),
         ]),

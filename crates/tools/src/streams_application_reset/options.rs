@@ -12,36 +12,30 @@ use crate::group_tools::reset_flags;
 use crate::session::Session;
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-streams-application-reset", "Reset a Kafka Streams application, so that it reads its input again")
+    let command = args::command("kafka-streams-application-reset", "Reset a Kafka Streams application to reprocess its input")
         .args(connection_args())
-        .arg(file("config-file", "Former name of --command-config").help_heading("Connection").hide(true))
+        .arg(file("config-file", "Deprecated alias for --command-config").help_heading("Connection").hide(true))
         .next_help_heading("Application")
         .args([
-            value("application-id", "ID", "The application's id (application.id)"),
-            value(
-                "input-topics",
-                "TOPIC,...",
-                "The topics that the application reads: their offsets are reset, to the earliest by default",
-            ),
-            value("intermediate-topics", "TOPIC,...", "Topics that the application writes and reads: it goes on at their ends").hide(true),
-            value("internal-topics", "TOPIC,...", "The internal topics to delete [default: all that the application made]"),
-            flag("force", "Remove members that are left in the group; the application must not be running"),
-            flag("dry-run", "Only show what would be done"),
+            value("application-id", "ID", "Application ID (application.id)"),
+            value("input-topics", "TOPIC,...", "Input topics whose offsets to reset"),
+            value("intermediate-topics", "TOPIC,...", "Intermediate topics, which are skipped to the end").hide(true),
+            value("internal-topics", "TOPIC,...", "Internal topics to delete [default: all]"),
+            flag("force", "Remove leftover members from the group. Stop the application first"),
+            flag("dry-run", "Preview the changes without applying them"),
         ])
-        .next_help_heading("Where to reset the input topics")
+        .next_help_heading("Reset position")
         .args([
-            reset_flags::to_earliest().help("To the first offset there is (the default)"),
+            reset_flags::to_earliest().help("Reset to the earliest offset (the default)"),
             reset_flags::to_latest(),
             reset_flags::to_offset(),
             reset_flags::shift_by(),
             reset_flags::to_datetime(),
             reset_flags::by_duration(),
-            reset_flags::from_file().help("To the offsets in a CSV file: lines of TOPIC,PARTITION,OFFSET"),
+            reset_flags::from_file().help("Reset to the offsets in a CSV file of TOPIC,PARTITION,OFFSET"),
         ])
         .after_help(
-            "The state that the application keeps on its own disks stays: delete the directory state.dir, or call KafkaStreams.cleanUp(),\n\
-             or its results will be wrong.\n\n\
-             Examples:\n  \
+            "Examples:\n  \
              kafka-streams-application-reset --bootstrap-server localhost:9092 --application-id word-count \\\n      \
              --input-topics lines --dry-run",
         );

@@ -13,44 +13,40 @@ use crate::session::Session;
 pub(super) fn command() -> Command {
     let command = args::command("kafka-streams-groups", "List, describe and delete streams groups, and reset their offsets")
         .args(connection_args())
-        .arg(value("timeout", "MS", "The most time a call may take, in milliseconds [default: 30000]").help_heading("Connection"))
+        .arg(value("timeout", "MS", "Request timeout [default: 30000]").help_heading("Connection"))
         .next_help_heading("Actions")
         .args([
-            flag("list", "List the groups"),
-            flag("describe", "Show a group's lag in each partition that it reads (or its --members, --state or --topology)"),
-            flag("delete", "Delete groups, with all their offsets"),
-            flag("reset-offsets", "Set a group's offsets; the application must not be running"),
+            flag("list", "List groups"),
+            flag("describe", "Show a group's lag. See also --members, --state and --topology"),
+            flag("delete", "Delete groups and their offsets"),
+            flag("reset-offsets", "Reset the offsets of an inactive group"),
             flag("delete-offsets", "Delete a group's offsets for its input topics"),
         ])
         .next_help_heading("Groups and topics")
         .args([
-            value("group", "GROUP", "The group, which is the application's id; may be repeated"),
-            flag("all-groups", "All streams groups"),
-            value("input-topic", "TOPIC", "The input topic; may be repeated. Also TOPIC:0,1,2 for some partitions"),
-            flag("all-input-topics", "All topics that the application reads and has not made itself"),
+            value("group", "GROUP", "Group ID (application.id). May be repeated"),
+            flag("all-groups", "Select all streams groups"),
+            value("input-topic", "TOPIC", "Input topic name. Use TOPIC:0,1,2 to select partitions; may be repeated"),
+            flag("all-input-topics", "Select all input topics"),
         ])
         .next_help_heading("List and describe")
         .args([
-            flag("offsets", "With --describe: the lag of each partition (the default)"),
-            flag("members", "With --describe: the members and their tasks"),
-            optional_value("state", "STATE,...", "With --describe: the group's state. With --list: show states, or only groups in these"),
-            flag("topology", "With --describe: the application's sources, processors and sinks, if the brokers keep them"),
-            flag("assignor", "With --describe --state: add the column ASSIGNOR in a pipe, as Kafka 4.4 does"),
-            flag("verbose", "With --describe: more columns (offsets, epochs, target assignments)"),
+            flag("offsets", "With --describe: show the lag of each partition (the default)"),
+            flag("members", "With --describe: show members and tasks"),
+            optional_value("state", "STATE,...", "Show the group state. With --list, optionally filter by state"),
+            flag("topology", "With --describe: show the topology. Requires brokers that store it"),
+            flag("assignor", "With --describe --state: add the ASSIGNOR column to plain output, as Kafka 4.4 does"),
+            flag("verbose", "With --describe: also show offsets, epochs and target assignments"),
         ])
         .next_help_heading("Reset offsets")
-        .args([flag("dry-run", "Only show what would be done"), flag("execute", "Do it")])
+        .args([flag("dry-run", "Preview the changes without applying them"), flag("execute", "Apply the reset")])
         .args(reset_flags::all())
         .next_help_heading("Internal topics")
         .args([
-            value(
-                "delete-internal-topic",
-                "TOPIC",
-                "With --reset-offsets --execute: also delete this topic of the application; may be repeated",
-            ),
+            value("delete-internal-topic", "TOPIC", "With --reset-offsets --execute: also delete this internal topic. May be repeated"),
             flag(
                 "delete-all-internal-topics",
-                "With --delete, or --reset-offsets --execute: also delete the topics that the application made (changelogs, repartitions)",
+                "With --delete, or --reset-offsets --execute: also delete all changelog and repartition topics",
             ),
         ])
         .after_help(

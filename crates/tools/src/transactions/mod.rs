@@ -62,26 +62,26 @@ fn required_by(command: &str) -> &'static [&'static str] {
 }
 
 fn command() -> Command {
-    let command = args::command("kafka-transactions", "List and describe transactions, and end those that hang")
+    let command = args::command("kafka-transactions", "Inspect transactions and abort hanging ones")
         .args(connection_args())
         .arg(COMMANDS.arg())
         .args([
-            value("transactional-id", "ID", "The transactional id (describe, forceTerminateTransaction)").alias("transactionalId"),
-            value("topic", "TOPIC", "The topic (describe-producers, abort, find-hanging)"),
-            value("partition", "N", "The partition (describe-producers, abort, find-hanging)"),
-            value("broker-id", "ID", "The replica to ask instead of the leader (describe-producers), or to search (find-hanging)"),
-            value("start-offset", "OFFSET", "The first offset of the transaction (abort)"),
-            value("producer-id", "ID", "The producer, for brokers before 3.0 in place of the offset (abort)"),
-            value("producer-epoch", "N", "The producer's epoch, with --producer-id (abort)"),
-            value("coordinator-epoch", "N", "The coordinator's epoch, with --producer-id (abort)"),
-            value("duration-filter", "MS", "Only transactions that run longer: milliseconds, or as in 10m (list)"),
-            value("transactional-id-pattern", "REGEX", "Only transactional ids that match this expression (list)"),
+            value("transactional-id", "ID", "Transactional ID. For describe and force-terminate").alias("transactionalId"),
+            value("topic", "TOPIC", "Topic name. For describe-producers, abort and find-hanging"),
+            value("partition", "N", "Partition number. For describe-producers, abort and find-hanging"),
+            value("broker-id", "ID", "Broker to query. For describe-producers, which defaults to the leader, and find-hanging"),
+            value("start-offset", "OFFSET", "First offset of the transaction to abort"),
+            value("producer-id", "ID", "Producer ID, instead of --start-offset for brokers before Kafka 3.0 (abort)"),
+            value("producer-epoch", "N", "Producer epoch, with --producer-id (abort)"),
+            value("coordinator-epoch", "N", "Coordinator epoch, with --producer-id (abort)"),
+            value("duration-filter", "MS", "List only transactions running longer than this, in milliseconds or with a unit such as 10m"),
+            value("transactional-id-pattern", "REGEX", "List only transactional IDs that match a regular expression"),
             value(
                 "max-transaction-timeout",
                 "MINUTES",
-                "A transaction that is older may hang: minutes, or as in 2h (find-hanging) [default: 15]",
+                "Minimum age of a hanging transaction, in minutes or with a unit such as 2h (find-hanging) [default: 15]",
             ),
-            flag("dry-run", "Show which transaction would be ended, and end none (abort, forceTerminateTransaction)"),
+            flag("dry-run", "Preview abort or force-terminate"),
         ])
         .after_help(
             "Examples:\n  \

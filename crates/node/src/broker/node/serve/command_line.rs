@@ -54,19 +54,18 @@ pub(super) struct Options {
 /// Returns the command line of `ottla serve`, which completions and the manual use too.
 pub fn command() -> Command {
     Command::new("serve")
-        .about("Run a Kafka broker (and its controller) on this machine")
+        .about("Run a Kafka broker")
         .long_about(
-            "Run a Kafka broker, which is also its own controller, until SIGTERM or Ctrl-C.\n\n\
-             Without any option it listens on localhost:9092 and keeps its data in $XDG_DATA_HOME/ottla (most often \
-             ~/.local/share/ottla), which it formats at the first start. When it is ready for clients, it prints one line with its \
-             address.\n\n\
-             Log messages go to standard error; the environment variable KAFKA_LOG says which (default: info).",
+            "Runs a Kafka broker with a built-in controller until SIGTERM or Ctrl-C.\n\nBy default, it listens on localhost:9092 \
+             and stores its data in $XDG_DATA_HOME/ottla (usually ~/.local/share/ottla), which is formatted on the first start. It \
+             prints its address when it is ready for clients.\n\nLogs go to standard error. Set KAFKA_LOG to change the log level \
+             (default: info).",
         )
         .arg(
             Arg::new("data")
                 .long("data")
                 .value_name("DIR")
-                .help("Keep the data here (log.dirs); formatted when new")
+                .help("Data directory (log.dirs). A new one is formatted automatically")
                 .value_parser(value_parser!(PathBuf))
                 .value_hint(ValueHint::DirPath)
                 .conflicts_with("ephemeral"),
@@ -75,14 +74,14 @@ pub fn command() -> Command {
             Arg::new("listen")
                 .long("listen")
                 .value_name("HOST:PORT")
-                .help("Listen here (default: localhost:9092); without a host, on all addresses; port 0 takes a free one and prints it")
+                .help("Address to listen on [default: localhost:9092]. Omit the host for all interfaces, or use port 0 to pick a free port")
                 .value_hint(ValueHint::Hostname),
         )
         .arg(
             Arg::new("config")
                 .long("config")
                 .value_name("FILE")
-                .help("Read Kafka's server.properties; the other options take precedence")
+                .help("Read a server.properties file. Other options take precedence")
                 .value_parser(value_parser!(PathBuf))
                 .value_hint(ValueHint::FilePath),
         )
@@ -90,7 +89,7 @@ pub fn command() -> Command {
             Arg::new("override")
                 .long("override")
                 .value_name("KEY=VALUE")
-                .help("Set one property, over the file and the other options; may be repeated")
+                .help("Override a property. Takes precedence over the file and other options; may be repeated")
                 .action(ArgAction::Append)
                 .value_parser(parse_override),
         )
@@ -98,7 +97,7 @@ pub fn command() -> Command {
             Arg::new("remote")
                 .long("remote")
                 .value_name("URL")
-                .help("Tier new topics to a bucket, and back the cluster up there: s3://BUCKET/PREFIX, gs://…, az://… or a directory")
+                .help("Enable tiered storage and backups. Applies to new topics; takes s3://BUCKET/PREFIX, gs://…, az://… or a directory")
                 .value_parser(value_parser!(PathBuf))
                 .value_hint(ValueHint::DirPath),
         )
@@ -106,26 +105,21 @@ pub fn command() -> Command {
             Arg::new("log-format")
                 .long("log-format")
                 .value_name("FORMAT")
-                .help("Write log messages as lines of text (the default) or as one JSON object a line")
+                .help("Log format [default: text]")
                 .value_parser(["text", "json"]),
         )
-        .arg(
-            Arg::new("ephemeral")
-                .long("ephemeral")
-                .help("Keep the data in a temporary directory that is removed at the end")
-                .action(ArgAction::SetTrue),
-        )
+        .arg(Arg::new("ephemeral").long("ephemeral").help("Use a temporary data directory, deleted on exit").action(ArgAction::SetTrue))
         .arg(
             Arg::new("new-cluster")
                 .long("new-cluster")
-                .help("Format an empty data directory although its disk seems to be missing; needed only once")
+                .help("Format an empty data directory even if its disk appears to be missing. Needed only once")
                 .action(ArgAction::SetTrue),
         )
         .arg(
             Arg::new("secure")
                 .long("secure")
                 .value_name("DIR")
-                .help("Require TLS, a login and ACLs; certificates and passwords are made in DIR (default: beside the data)")
+                .help("Require TLS, authentication and ACLs. Certificates and passwords are created in DIR [default: next to the data]")
                 .num_args(0..=1)
                 .value_parser(value_parser!(PathBuf))
                 .value_hint(ValueHint::DirPath)
@@ -134,28 +128,28 @@ pub fn command() -> Command {
         .arg(
             Arg::new("insecure")
                 .long("insecure")
-                .help("Let everybody use data that was served with --secure before; needed only once")
+                .help("Disable security for data that was previously served with --secure. Needed only once")
                 .action(ArgAction::SetTrue)
                 .conflicts_with("secure"),
         )
         .arg(
             Arg::new("until-stdin-ends")
                 .long("until-stdin-ends")
-                .help("Stop when standard input ends: then the node does not outlive the program that started it")
+                .help("Exit when standard input is closed. Use it to stop together with a parent process")
                 .action(ArgAction::SetTrue),
         )
         .arg(
             Arg::new("nodes")
                 .long("nodes")
                 .value_name("N")
-                .help("Run a cluster of so many nodes, each a process with its own ports and its own directory below the data directory")
+                .help("Run a local cluster of N nodes. Each is a process with its own ports and data subdirectory")
                 .value_parser(value_parser!(u16).range(2..=i64::from(MAX_NODES)))
                 .conflicts_with_all(["config", "file"]),
         )
         .arg(
             Arg::new("file")
                 .value_name("FILE")
-                .help("The same as --config FILE, as for kafka-server-start.sh")
+                .help("Same as --config FILE")
                 .value_parser(value_parser!(PathBuf))
                 .value_hint(ValueHint::FilePath)
                 .conflicts_with("config"),

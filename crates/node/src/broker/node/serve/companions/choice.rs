@@ -17,8 +17,8 @@ pub(in super::super) fn add_option(serve: Command, known: &[Companion]) -> Comma
         return serve;
     }
     let help = format!(
-        "Also run these services: {}, or all. NAME=PORT or NAME=HOST:PORT says where one listens, and --override NAME.KEY=VALUE sets \
-         its properties. A service that only all asks for takes a free port if its own is taken",
+        "Also run services: {}, or all. Use NAME=PORT or NAME=HOST:PORT to set an address, and --override NAME.KEY=VALUE to set a \
+         property. With all, a service picks a free port if its default port is in use",
         names(known)
     );
     serve.arg(Arg::new("with").long("with").value_name("SERVICES").help(help).action(ArgAction::Append).value_delimiter(','))
