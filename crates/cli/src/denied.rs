@@ -15,7 +15,7 @@ pub(crate) fn advice(message: &str) -> Option<String> {
         None if is_refused("cluster") || message.contains("request(") => "--cluster".to_owned(),
         None => "...".to_owned(),
     };
-    Some(format!("an administrator finds the missing right with 'kafka-acls --explain --principal User:NAME {resource}'"))
+    Some(format!("an administrator can find the missing permission with 'kafka-acls --explain --principal User:NAME {resource}'"))
 }
 
 #[cfg(test)]

@@ -58,7 +58,10 @@ fn parts(line: &str, longest: usize) -> Vec<String> {
     });
     let mut parts: Vec<String> = Vec::new();
     for word in words.filter(|word| !word.is_empty()) {
-        match parts.last_mut().filter(|last| !word.starts_with("--") && last.len() + 1 + word.len() <= longest) {
+        match parts
+            .last_mut()
+            .filter(|last| !word.trim_start_matches(['[', '(']).starts_with("--") && last.len() + 1 + word.len() <= longest)
+        {
             Some(last) => last.extend([" ", word]),
             None => parts.push(word.to_owned()),
         }

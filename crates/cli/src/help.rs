@@ -86,7 +86,7 @@ pub fn operands<'a>(session: &mut Session, command: Command, words: &'a [OsStrin
     let wanted: Vec<&Arg> = command.get_positionals().collect();
     if let Some(option) = words.iter().map(|word| word.to_string_lossy()).find(|word| word.starts_with('-')) {
         let is_for_directory = wanted.iter().any(|arg| arg.get_value_hint() == ValueHint::DirPath);
-        let hint = if is_for_directory { format!("; a directory of that name is './{option}'") } else { String::new() };
+        let hint = if is_for_directory { format!("; for a directory with that name, use './{option}'") } else { String::new() };
         return Err(Usage(format!("unknown option '{option}'{hint}")).into());
     }
     if let Some(missing) = wanted.get(words.len()).filter(|arg| arg.is_required_set()) {

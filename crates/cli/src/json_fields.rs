@@ -10,7 +10,7 @@ use crate::exit::{Failure, excerpt};
 /// Returns an error if an object in valid JSON has a field twice. Parsers keep only the last one.
 pub fn refuse_repeated_fields(text: &str, ignores_case: bool) -> Result<(), Failure> {
     let checked = FieldsOnce { ignores_case }.deserialize(&mut serde_json::Deserializer::from_str(text));
-    checked.map_err(|error| Failure::new(error.to_string()).advise("keep the one that you mean"))
+    checked.map_err(|error| Failure::new(error.to_string()).advise("remove one of them"))
 }
 
 /// Visits a value and everything in it, and fails at the first repeated field.

@@ -63,7 +63,7 @@ pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyho
             None => Ok(None),
         };
     };
-    let withheld = || "the login among the properties belongs to another schema registry, and is not sent to this one".to_owned();
+    let withheld = || "not sending the credentials from the properties, because they are for a different schema registry".to_owned();
     let notice = notice.or_else(|| (is_withheld && !has_login(&properties)).then(withheld));
     let mut config = RegistryConfig::new(&properties)?;
     config.call_limit = session.wait_limit();
@@ -75,7 +75,7 @@ pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyho
 
 /// Does the same as [`find`] for a tool that cannot work without a registry.
 pub fn require(session: &mut Session, options: &Options, own: &Properties) -> anyhow::Result<Registry> {
-    let missing = || Usage(format!("--schema-registry URL must be specified (or {URL} among the properties, a profile, or {VARIABLE})"));
+    let missing = || Usage(format!("--schema-registry URL must be specified (or the {URL} property, a profile, or {VARIABLE})"));
     Ok(find(session, options, own)?.ok_or_else(missing)?)
 }
 
@@ -105,7 +105,7 @@ pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
         (Some(user), Some(path)) if !user.contains(':') => Some(format!("{user}:{}", secret::from_file(path)?)),
         _ => {
             return Err(
-                Usage::new("give --schema-registry-user USER with --schema-registry-password-file FILE, or USER:PASSWORD alone").into()
+                Usage::new("use --schema-registry-user USER with --schema-registry-password-file FILE, or pass USER:PASSWORD").into()
             );
         }
     };
@@ -131,7 +131,7 @@ pub fn check_profile(session: &mut Session, options: &Options, properties: Prope
     match serdes::registry_properties(properties).and_then(|properties| RegistryConfig::new(&properties)) {
         Ok(config) => config.warnings.iter().for_each(|warning| session.warn(warning)),
         Err(error) if flag.is_some() => return Err(error.into()),
-        Err(error) => session.warn(format_args!("the tools cannot use this schema registry: {error}")),
+        Err(error) => session.warn(format_args!("cannot use this schema registry: {error}")),
     }
     Ok(())
 }
@@ -215,11 +215,14 @@ fn choose(
     let is_own = |url: &RegistryUrl| own.iter().any(|own| own.covers(url));
     if !urls(&given).iter().all(is_own) {
         if !is_typed && profile.by == ChosenBy::Variable {
-            let failure = Failure::new(format!("KAFKA_PROFILE names '{name}', but {VARIABLE} names another schema registry than its own"));
+            let failure = Failure::new(format!("KAFKA_PROFILE selects '{name}', but {VARIABLE} points to a different schema registry"));
             return Err(failure.advise(format!("unset one of them, or add --profile {name}")).into());
         }
         let is_missed = profile.by != ChosenBy::Use && has_login(&properties) && !has_login(&given);
-        return Ok(Some((given, is_missed.then(|| format!("the login of profile '{name}' is not sent to another schema registry")))));
+        return Ok(Some((
+            given,
+            is_missed.then(|| format!("not sending the credentials of profile '{name}' to a different schema registry")),
+        )));
     }
     // The given URL replaces the profile's, which may be where its login is.
     if let Some(user_info) = own.iter().find_map(|url| url.user_info.as_ref()).filter(|_| given.contains_key(URL)) {

@@ -20,7 +20,7 @@ pub fn from_file(path: &str) -> anyhow::Result<String> {
         (Some(password), None) => Ok(password.to_owned()),
         (None, _) => Err(Failure::new(format!("{path} is empty")).into()),
         (Some(_), Some(_)) => {
-            Err(Failure::new(format!("{path} has more than one line")).advise("a password file holds the password alone").into())
+            Err(Failure::new(format!("{path} has more than one line")).advise("a password file must contain only the password").into())
         }
     }
 }
@@ -28,12 +28,12 @@ pub fn from_file(path: &str) -> anyhow::Result<String> {
 /// Asks twice for a new password on the terminal. Returns `None` if the user presses Ctrl-C.
 pub fn ask(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
     if !(session.terminals.stdin && session.terminals.stderr) {
-        let failure = Failure::new("there is no password, and no terminal to ask for one");
-        return Err(failure.advise("give --password-file FILE, which may be /dev/stdin").into());
+        let failure = Failure::new("cannot prompt for a password without a terminal");
+        return Err(failure.advise("use --password-file FILE, which may be /dev/stdin").into());
     }
     let Some(password) = read_unseen(session, &format!("{question}: "))? else { return Ok(None) };
     let Some(repeated) = read_unseen(session, "The same again: ")? else { return Ok(None) };
-    if password == repeated { Ok(Some(password)) } else { Err(Failure::new("the two passwords differ; nothing was changed").into()) }
+    if password == repeated { Ok(Some(password)) } else { Err(Failure::new("the passwords do not match; nothing was changed").into()) }
 }
 
 /// Restores the terminal's settings when it is dropped.

@@ -75,8 +75,8 @@ pub fn warning(flag: &str, value: &str) -> Option<String> {
         "schema-registry" if logins(value).next().is_some() => "use --schema-registry-user and --schema-registry-password-file",
         "schema-registry-user" if value.contains(':') => "use --schema-registry-password-file",
         _ if !secrets(value).any(is_spelt_out) => return None,
-        "add-scram" => "write password-file=FILE in its place",
-        "add-config" if value.contains("SCRAM-SHA-") => "leave it out to be asked for it, or use --password-file",
+        "add-scram" => "use password-file=FILE instead",
+        "add-config" if value.contains("SCRAM-SHA-") => "omit it to be prompted, or use --password-file",
         "add-config" => "use --add-config-file",
         _ => "put it in a --command-config file, or use config.providers and ${env:NAME} or ${file:PATH:KEY}",
     };

@@ -98,7 +98,7 @@ pub async fn end_if_stuck<T>(program: String, work: impl Future<Output = anyhow:
 async fn watch(program: String, mut signals: Signals, turns: Arc<Turns>) {
     let exit = signals.next().await;
     turns.until_stuck(GRACE / LOOKS).await;
-    let notice = format!("{program}: still computing {} s after the signal, so it ends without committing or flushing", GRACE.as_secs());
+    let notice = format!("{program}: still busy {} s after the signal; exiting without committing or flushing", GRACE.as_secs());
     // Standard error may be what the work is stuck on.
     let printing = tokio::task::spawn_blocking(move || writeln!(io::stderr(), "{notice}"));
     let _ = tokio::time::timeout(Duration::from_secs(1), printing).await;

@@ -47,7 +47,7 @@ impl Remote {
 
     pub async fn open(&self, session: &mut Session) -> anyhow::Result<RemoteStorage> {
         let opening = RemoteStorage::discover(&self.url, &self.properties);
-        let storage = session.patiently("Opening the bucket", "the bucket has not answered yet", opening).await.map_err(explained)?;
+        let storage = session.patiently("Opening the bucket", "still waiting for the bucket", opening).await.map_err(explained)?;
         if !session.quiet() {
             storage.warnings().iter().for_each(|warning| session.warn(warning));
         }
@@ -74,7 +74,7 @@ fn retain_store_settings(properties: &mut BTreeMap<String, String>) {
 pub fn explained(error: RemoteError) -> anyhow::Error {
     let failure = Failure::new(error.to_string());
     match error {
-        RemoteError::Key(_) => failure.advise("--remote-config names the file with these settings").into(),
+        RemoteError::Key(_) => failure.advise("pass these settings with --remote-config FILE").into(),
         RemoteError::Damaged { .. } | RemoteError::Missing { .. } => failure.advise("'ottla check --remote' lists all damage").into(),
         _ => failure.into(),
     }

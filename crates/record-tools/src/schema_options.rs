@@ -119,7 +119,7 @@ pub(crate) fn refuse_unsupported(properties: &mut Properties) -> Result<(), Usag
     let is_unsupported = |key: &str| UNSUPPORTED.iter().any(|beginning| key.starts_with(beginning));
     properties.retain(|key, value| !(is_unsupported(key) && key != "skip.known.types" && value.trim().eq_ignore_ascii_case("false")));
     match properties.keys().find(|key| is_unsupported(key)) {
-        Some(key) => Err(Usage(format!("the property {key} is not supported; leave it out"))),
+        Some(key) => Err(Usage(format!("the property {key} is not supported; remove it"))),
         None => Ok(()),
     }
 }

@@ -87,11 +87,11 @@ fn unknown(token: Option<char>) -> String {
         // These are the names in rpk.
         Some('v') => "the value is %s".to_owned(),
         Some('d') => "the timestamp is %T".to_owned(),
-        _ => format!("there are {} and %% for a per cent sign", known.join(", ")),
+        _ => format!("use {} or %% for a percent sign", known.join(", ")),
     };
     match token {
         Some(token) => format!("unknown token %{token}; {instead}"),
-        None => format!("a % stands alone at the end; {instead}"),
+        None => format!("incomplete % at the end; {instead}"),
     }
 }
 
@@ -172,7 +172,7 @@ mod tests {
     fn other_tokens_are_refused() {
         assert_eq!(parse("%v\\n"), Err("unknown token %v; the value is %s".to_owned()));
         assert!(parse("%q").unwrap_err().starts_with("unknown token %q; there are %t, %p"));
-        assert!(parse("%").unwrap_err().starts_with("a % stands alone at the end"));
+        assert!(parse("%").unwrap_err().starts_with("incomplete % at the end"));
         assert!(parse("%ü").unwrap_err().starts_with("unknown token %ü"));
     }
 }

@@ -144,7 +144,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
                 writeln!(session.out, "{} -> ERROR: {}", node(&broker), java_exception::exception(&error))?;
             }
             Err(error) => {
-                exit = session.report(&Failure::new(format!("broker {id} could not be asked: {error}")).caused_by(&error).into());
+                exit = session.report(&Failure::new(format!("cannot query broker {id}: {error}")).caused_by(&error).into());
             }
         }
     }

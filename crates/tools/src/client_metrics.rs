@@ -136,7 +136,7 @@ fn changes(session: &Session, options: &Options) -> anyhow::Result<BTreeMap<&'st
         if let Some(unknown) = names.find(|name| !session.compat() && !SELECTORS.contains(name))
             && let Some(near) = suggest::closest(unknown, SELECTORS)
         {
-            return Err(Failure::new(format!("clients have no {unknown} to match")).advise(format!("did you mean {near}?")).into());
+            return Err(Failure::new(format!("unknown client selector {unknown}")).advise(format!("did you mean {near}?")).into());
         }
         changes.insert("match", selectors.join(","));
     }

@@ -190,7 +190,7 @@ fn resizing(options: &Options, goal: Goal) -> Result<Request, Usage> {
         return Err(Usage::new("--id is missing"));
     }
     let throttle = match moves::rate(options, "throttle")? {
-        Some(..=0) => return Err(Usage::new("--throttle must be above 0; leave it out to move without a limit")),
+        Some(..=0) => return Err(Usage::new("--throttle must be above 0; omit it for no limit")),
         rate => rate.map(i64::unsigned_abs),
     };
     Ok(Request { goal, ids, throttle, ignores_racks: options.has("disable-rack-aware"), is_dry_run: options.has("dry-run") })
@@ -226,18 +226,21 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
             format!(" ({}:{}, {state})", it.host, it.port)
         });
         if registered.is_none() {
-            session.warn(format_args!("controllers do not say whether broker {id} holds replicas; --bootstrap-server checks that"));
+            session.warn(format_args!(
+                "cannot check through a controller whether broker {id} holds replicas; use --bootstrap-server to check"
+            ));
         } else {
             let placements = guard::placements(admin).await?;
             if let Err(failure) = guard::check_empty(&placements, id) {
                 if !is_forced && placements.iter().any(|it| it.depends_on(id)) {
-                    let advice = format!("'decommission --id {id}' moves them first, and --force unregisters it with them");
+                    let advice = format!("use 'decommission --id {id}' to move them first, or --force to unregister it anyway");
                     return Err(failure.advise(advice).into());
                 }
                 session.warn(failure);
             }
             if guard::may_lack_topics(admin).await {
-                session.warn(format_args!("this user may not describe all topics, so broker {id} may hold a last replica of others"));
+                session
+                    .warn(format_args!("no permission to describe all topics, so broker {id} may hold the last replica of a hidden topic"));
             }
         }
         if dry_run {
@@ -257,7 +260,7 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
                 Some(exit) => Ok(exit),
                 None if error.is(ErrorCode::BrokerIdNotRegistered) && !session.compat() => Err(Failure::new(error.to_string())
                     .caused_by(&error)
-                    .advise("list-endpoints --include-fenced-brokers shows those that are")
+                    .advise("run 'list-endpoints --include-fenced-brokers' to see the registered brokers")
                     .into()),
                 None => Err(error.into()),
             };
@@ -307,7 +310,7 @@ async fn list_endpoints(session: &mut Session, admin: &Admin, fenced: bool) -> a
             writeln!(session.out, "Attempted to write a non-default includeFencedBrokers at version {version}")?;
             return Ok(Exit::SUCCESS);
         }
-        let text = "the brokers are older than Kafka 4.0 and do not tell of fenced ones";
+        let text = "brokers older than Kafka 4.0 do not report fenced brokers";
         return Err(Failure::new(text).advise("leave --include-fenced-brokers out").into());
     }
     let cluster = match admin.describe_cluster(fenced).await {

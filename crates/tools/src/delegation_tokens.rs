@@ -179,7 +179,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     result.map_err(|error| match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::DelegationTokenRequestNotAllowed => {
-            Failure::new(api.message()).with_code(api.code).advise("say in the --command-config file how to authenticate").into()
+            Failure::new(api.message()).with_code(api.code).advise("set up authentication in the --command-config file").into()
         }
         _ => error,
     })
@@ -216,8 +216,9 @@ async fn work(session: &mut Session, admin: &Admin, request: &Request) -> anyhow
 }
 
 fn secret(hmac: &str) -> Result<Bytes, Failure> {
-    let malformed =
-        |error| Failure::new(format!("--hmac is not base64: {error}")).advise("copy it whole, as --create and --describe show it");
+    let malformed = |error| {
+        Failure::new(format!("--hmac is not base64: {error}")).advise("copy the full value from the output of --create or --describe")
+    };
     STANDARD.decode(hmac.trim()).map(Bytes::from).map_err(malformed)
 }
 
@@ -244,7 +245,7 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
             };
             print_json(session, &tokens.iter().map(object).collect::<Vec<_>>())?;
         }
-        Format::Table if tokens.is_empty() => session.warn("there are no such tokens"),
+        Format::Table if tokens.is_empty() => session.warn("no matching tokens"),
         Format::Table => {
             let now_ms = SystemClock::new().now_ms();
             let mut table = Table::new([

@@ -63,7 +63,7 @@ pub(crate) async fn require_controller_unregistration(admin: &Admin) -> anyhow::
         return Ok(());
     }
     let failure = Failure::new("unregistering a controller needs metadata.version 4.4-IV2");
-    Err(failure.advise("'kafka-features upgrade --feature metadata.version=33' raises it for good").into())
+    Err(failure.advise("'kafka-features upgrade --feature metadata.version=33' raises it permanently").into())
 }
 
 pub(crate) fn version_mapping(session: &mut Session, asked: Option<&str>) -> anyhow::Result<Exit> {

@@ -230,7 +230,7 @@ impl Change {
             if level == 0 && upgrade_type == UpgradeType::Upgrade {
                 let kafkas =
                     "The upgradeType flag should be set to SAFE_DOWNGRADE or UNSAFE_DOWNGRADE when the provided maxVersionLevel:0 is < 1.";
-                let ours = format!("level 0 is not an upgrade; 'disable --feature {name}' takes it out of use");
+                let ours = format!("level 0 is not an upgrade; use 'disable --feature {name}' instead");
                 return Err(Failure::new(if session.compat() { kafkas.to_owned() } else { ours }).into());
             }
             if level < 0 {
@@ -274,7 +274,7 @@ impl Change {
             let what: Vec<String> = self.updates.keys().map(|feature| self.object(feature)).collect();
             let verb = if self.command == "disable" { "Disable" } else { "Downgrade" };
             let unsafely = self.updates.values().any(|update| update.upgrade_type == UpgradeType::UnsafeDowngrade);
-            let loss = if unsafely { " Metadata that the lower levels do not know will be lost." } else { "" };
+            let loss = if unsafely { " Metadata that the lower levels do not support will be lost." } else { "" };
             if !session.confirm(&format!("{verb} {}?{loss}", what.join(", ")), false)? {
                 return Ok(Exit::FAILURE);
             }

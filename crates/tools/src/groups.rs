@@ -159,7 +159,7 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
         if session.compat() {
             return Err(error.into());
         }
-        exit = session.report(&Failure::new(format!("broker {broker} could not be asked: {error}")).caused_by(&error).into());
+        exit = session.report(&Failure::new(format!("cannot query broker {broker}: {error}")).caused_by(&error).into());
     }
     let rows: Vec<Row> = listed.groups.into_iter().filter(|group| filter.passes(group)).map(Row::from).collect();
     match session.format() {

@@ -76,16 +76,16 @@ fn parse(text: &str) -> Result<Value, Failure> {
     let value = serde_json::from_str(text).map_err(|error| {
         let failure = Failure::new(format!("not JSON: {error}"));
         if text.contains(" partition re") && text.trim_start().starts_with("Current partition replica assignment") {
-            return Failure::new("this is all that the tool printed").advise("keep only the line that begins with {\"version\"");
+            return Failure::new("the file contains the tool's entire output").advise("keep only the line that begins with {\"version\"");
         }
         let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
         let rest = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
         if text.contains(['“', '”', '„']) {
-            failure.advise("the quotes are those of printed text; JSON needs \"")
+            failure.advise("the file has curly quotes; JSON needs \"")
         } else if rest.starts_with("```") {
             failure.advise("remove the lines with ```, which are not part of the JSON")
         } else if ["#", "//", "/*"].iter().any(|comment| rest.starts_with(comment)) {
-            failure.advise("remove the comment, because JSON has none")
+            failure.advise("remove the comment; JSON does not allow comments")
         } else {
             failure
         }
@@ -180,7 +180,7 @@ impl<'a> Node<'a> {
         if self.is_compat || topic_name::validate(&name).is_ok() {
             return Ok(name);
         }
-        let failure = self.refuse("", format_args!("{:?} cannot be the name of a topic", excerpt(&name)));
+        let failure = self.refuse("", format_args!("{:?} is not a valid topic name", excerpt(&name)));
         Err(failure.advise("names consist of up to 249 letters, digits, '.', '_' and '-'"))
     }
 
@@ -228,10 +228,10 @@ mod tests {
             (r#"{"partitoin":7}"#, "f: 'partitoin' is unknown; did you mean 'partition'?"),
             ("[]", "f: expected an object, not []"),
             ("{\"partition\":7,}", "not JSON: trailing comma at line 1 column 16"),
-            ("{“partition”:7}", "not JSON: key must be a string at line 1 column 2; the quotes are those of printed text; JSON needs \""),
+            ("{“partition”:7}", "not JSON: key must be a string at line 1 column 2; the file has curly quotes; JSON needs \""),
             (
                 "Current partition replica assignment\n{}\n\nProposed partition reassignment configuration\n{}",
-                "this is all that the tool printed; keep only the line that begins with {\"version\"",
+                "the file contains the tool's entire output; keep only the line that begins with {\"version\"",
             ),
         ] {
             assert_eq!(partition(text, false), Err(error.into()), "{text}");

@@ -139,7 +139,7 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
         let ours = args::listed(SCOPES.map(|name| format!("--{name}")), "or");
         return Err(options.mistake(
             format!("One and only one of the following options is required: {}", SCOPES.join(", ")),
-            format!("say which partitions, with one of {ours}"),
+            format!("select partitions with one of {ours}"),
         ));
     }
     if session.compat() && options.has("topic") && !options.has("partition") {

@@ -64,7 +64,7 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let topics: BTreeSet<&str> = parts(options.value("topic-list")?).collect_set();
     let id = |text: &str| {
         let kafkas = format!("For input string: \"{text}\"");
-        text.parse::<i32>().map_err(|_| options.mistake(kafkas, format!("--broker-list takes the ids of brokers, not '{text}'")))
+        text.parse::<i32>().map_err(|_| options.mistake(kafkas, format!("--broker-list takes broker ids, not '{text}'")))
     };
     let wanted: BTreeSet<i32> = parts(options.value("broker-list")?).map(id).collect::<Result<_, Usage>>()?;
     let config = connect::admin_config(session, options, None)?;

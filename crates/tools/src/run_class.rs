@@ -84,7 +84,7 @@ fn command() -> Command {
 
 /// Runs only if the command line does not begin with a class.
 fn run(_: &mut Session, _: &Options) -> anyhow::Result<Exit> {
-    Err(Usage::new("name a class first, such as org.apache.kafka.tools.GetOffsetShell, and its options after it").into())
+    Err(Usage::new("specify a class, such as org.apache.kafka.tools.GetOffsetShell, followed by its options").into())
 }
 
 /// Returns the name of the tool that the words ask for, and its arguments. Returns `None` if they
@@ -103,7 +103,7 @@ pub(crate) fn resolve(session: &mut Session, words: &[OsString]) -> anyhow::Resu
             // Such a property can hold a login or a trust store, so it must not be dropped.
             option if option.starts_with("-D") => {
                 let name = option.split('=').next().unwrap_or_default();
-                return Err(Usage(format!("{name} is an option of Java; put the client's settings into a --command-config file")).into());
+                return Err(Usage(format!("{name} is a JVM option; put client settings in a --command-config file")).into());
             }
             option if option.starts_with('-') => return Ok(None),
             class => break class.to_owned(),
@@ -137,7 +137,7 @@ fn unknown(session: &Session, class: &str) -> Failure {
     let advice = match (GONE.iter().find(|(gone, _)| *gone == typed), near) {
         (Some((_, instead)), _) => (*instead).to_owned(),
         (None, Some((_, current, _))) => format!("did you mean {current}?"),
-        (None, None) => "ottla runs no Java, and 'ottla help --all' lists its tools".to_owned(),
+        (None, None) => "ottla cannot run Java classes; see 'ottla help --all' for its tools".to_owned(),
     };
-    Failure::new(format!("no tool has the class {class}")).advise(advice)
+    Failure::new(format!("unknown class {class}")).advise(advice)
 }

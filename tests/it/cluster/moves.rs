@@ -109,7 +109,7 @@ async fn a_broker_is_added_drained_and_decommissioned() {
 
     let said = ask(&cluster, "kafka-cluster unregister --id 3 --dry-run");
     assert!(said.0 && said.2.contains("broker 3 still holds 2 replicas"), "{said:?}");
-    refused(&cluster, "kafka-cluster drain --id 2,3 --yes", "cannot have 2 replicas: there are 1 brokers for it");
+    refused(&cluster, "kafka-cluster drain --id 2,3 --yes", "cannot have 2 replicas: not enough brokers (1 available)");
     assert_eq!(done(&cluster, "kafka-cluster drain --id 3 --yes"), "Broker 3 holds no replicas.\n");
     await_output(&cluster, "kafka-cluster add-broker --id 3 --dry-run", |said| said.contains("Would uncordon broker 3."));
     refused(&cluster, "kafka-cluster drain --id 2 --yes", "broker 3 is cordoned");
@@ -149,7 +149,7 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
     cluster.take(3).kill();
     await_output(&cluster, "kafka-cluster list-endpoints", |said| said.lines().count() == 3);
     let said = ask(&cluster, "kafka-cluster decommission --id 3 --throttle 1g --yes");
-    assert!(said.0 && said.2.contains("its throttled rate stays and limits nothing") && !said.2.contains("again when"), "{said:?}");
+    assert!(said.0 && said.2.contains("its throttle rate remains but has no effect") && !said.2.contains("again when"), "{said:?}");
     let has_no_throttle = |said: &str| !said.is_empty() && !said.contains("throttled");
     await_output(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
     await_output(&cluster, "kafka-configs --describe --broker 1 --broker 2", has_no_throttle);
@@ -226,9 +226,9 @@ fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
             assert!(Instant::now() < end, "broker 3 is not fenced");
         }
     }
-    refused(&cluster, "kafka-cluster decommission --id 3 --yes", "broker 3 does not say what it holds");
+    refused(&cluster, "kafka-cluster decommission --id 3 --yes", "broker 3 does not report its replicas");
     let said = ask(&cluster, "kafka-cluster unregister --id 3 --dry-run");
-    assert!(said.0 && said.2.contains("this user may not describe all topics"), "{said:?}");
+    assert!(said.0 && said.2.contains("no permission to describe all topics"), "{said:?}");
 }
 
 #[test]

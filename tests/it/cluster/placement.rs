@@ -93,5 +93,5 @@ fn a_broker_that_is_down_is_called_so_and_stops_only_what_needs_it() {
     assert_eq!(proposal(&cluster, "--topic kept --replication-factor 1"), json!([[1]]));
     assert_eq!(proposal(&cluster, "--topic other --replication-factor 2"), json!([[1, 2]]));
     let moved = ask(&cluster, "kafka-reassign-partitions --execute --remove-broker 3 --throttle 1000000 --yes");
-    assert!(moved.0 && moved.2.contains("broker 3 is down; it gets no throttle"), "{moved:?}");
+    assert!(moved.0 && moved.2.contains("broker 3 is down; it will not be throttled"), "{moved:?}");
 }

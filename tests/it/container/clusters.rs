@@ -43,7 +43,7 @@ fn a_container_that_cannot_join_the_others_refuses() {
         (zookeeper().with("KAFKA_BROKER_ID=2 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1"), "the id 2 shows"),
         (zookeeper().set("KAFKA_BROKER_ID_COMMAND", "echo 1003"), "the id 1003 shows"),
         (zookeeper().with("KAFKA_ZOOKEEPER_METADATA_MIGRATION_ENABLE=true"), "migrate to KRaft"),
-        (old().with("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3"), "nothing says where they are"),
+        (old().with("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3"), "their addresses are not configured"),
         (old().with(&format!("KAFKA_CONTROLLER_QUORUM_VOTERS=2@{other}")), "process.roles is not set"),
         (old().with(&bootstrap), "process.roles is not set"),
         (old().with(&initial), "process.roles is not set"),

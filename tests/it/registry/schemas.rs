@@ -119,8 +119,8 @@ fn check_says_which_field_breaks_whom_and_changes_nothing() {
     user.write("bad.avsc", "{");
     user.says("check bad.avsc --subject orders-value", 4, "bad.avsc");
     user.write("empty.proto", "// Nothing yet.");
-    user.says("check empty.proto --subject new --allow-new", 4, "empty.proto has no schema in it");
-    user.says("check new.avsc --subject __GLOBAL --allow-new", 2, "cannot be the name of a subject");
+    user.says("check empty.proto --subject new --allow-new", 4, "empty.proto contains no schema");
+    user.says("check new.avsc --subject __GLOBAL --allow-new", 2, "is not a valid subject name");
     user.run("config orders-value --reset", 0);
     user.run("mode orders-value --set readonly", 0);
     user.says(check, 3, "is in the mode READONLY");
@@ -215,7 +215,7 @@ fn a_saved_answer_is_registered_as_the_schema_in_it() {
     user.says("register saved/a.json --subject b --format avro", 1, "has the schemaType PROTOBUF");
 
     user.write("request.json", &json!({"schema": order(&["id"])}).to_string());
-    user.says("register request.json --subject c", 0, "request.json is taken for AVRO");
+    user.says("register request.json --subject c", 0, "treating request.json as AVRO");
     user.write("sample.json", r#"{"id": "a"}"#);
     user.says("check sample.json --subject c", 4, "is not a schema");
 }

@@ -164,10 +164,10 @@ async fn a_broker_without_an_authorizer_says_so() {
     assert_eq!(
         session(&broker, &["kafka-acls --list", "kafka-acls --add --allow-principal User:a --topic t --operation read"]).await,
         "$ kafka-acls --list\n\
-         ! kafka-acls: No Authorizer is configured on the broker; without one every client may do everything\n\
+         ! kafka-acls: No Authorizer is configured on the broker; without one, all clients have full access\n\
          exit code 1\n\
          $ kafka-acls --add --allow-principal User:a --topic t --operation read\n\
-         ! kafka-acls: No Authorizer is configured on the broker; without one every client may do everything\n\
+         ! kafka-acls: No Authorizer is configured on the broker; without one, all clients have full access\n\
          exit code 1\n"
     );
     let kafkas = call(&format!("kafka-acls --bootstrap-server {} --list", broker.address)).variable("KAFKA_CLI_COMPAT", "4.3");

@@ -9,7 +9,7 @@ async fn mistakes_are_one_line_and_a_pointer_to_the_help() {
     for (line, message) in [
         ("kafka-topics --lst", "unknown option --lst; did you mean --list?"),
         ("kafka-topics --list --topic", "--topic needs a value: --topic TOPIC"),
-        ("kafka-topics --list --exclude-internal=no", "--exclude-internal takes no value; leave out '=no'"),
+        ("kafka-topics --list --exclude-internal=no", "--exclude-internal takes no value; remove '=no'"),
         ("kafka-topics --list --output xml", "--output takes plain, table or json, not 'xml'"),
         ("kafka-topics", "Command must include exactly one action: --list, --describe, --create, --alter or --delete"),
         (
@@ -192,7 +192,7 @@ async fn commands_that_write_files_explain_themselves_and_write_none() {
     }
     assert_eq!(
         call("ottla links -x").within(dir.path()).transcript().await,
-        "$ ottla links -x\n! ottla links: unknown option '-x'; a directory of that name is './-x'\n\
+        "$ ottla links -x\n! ottla links: unknown option '-x'; for a directory with that name, use './-x'\n\
          ! Try 'ottla links --help' for the options.\nexit code 2\n"
     );
     assert_eq!(

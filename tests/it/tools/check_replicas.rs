@@ -97,8 +97,8 @@ async fn what_the_nodes_settle_by_themselves_is_a_note() {
 async fn what_cannot_be_compared_is_refused_in_one_line() {
     let nodes = Nodes::new();
     let (said, is_well) = nodes.check(" --repair").await;
-    let refusal = "ottla check: --repair is for the directories of one node, and these are of several; \
-                   repair one while the others run, so that it can fetch what the repair loses\n";
+    let refusal = "ottla check: --repair works on one node at a time, but these directories belong to several; \
+                   repair one node while the others are running, so that it can fetch the truncated records\n";
     assert!(!is_well && said == refusal, "{said}");
     let broker = Broker::start_in(&nodes.data(1));
     let (said, is_well) = nodes.check("").await;
@@ -106,6 +106,6 @@ async fn what_cannot_be_compared_is_refused_in_one_line() {
     broker.terminate();
     nodes.set_property(3, "cluster.id", "other");
     let (said, is_well) = nodes.check("").await;
-    assert!(!is_well && said.starts_with("ottla check: DIR-1 is of the cluster ") && said.lines().count() == 1, "{said}");
-    assert!(said.ends_with(", but DIR-3 of the cluster other\n"), "{said}");
+    assert!(!is_well && said.starts_with("ottla check: DIR-1 belongs to cluster ") && said.lines().count() == 1, "{said}");
+    assert!(said.ends_with(", but DIR-3 belongs to cluster other\n"), "{said}");
 }

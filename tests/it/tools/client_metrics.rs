@@ -76,7 +76,7 @@ async fn slips_and_missing_subscriptions_are_told() {
          ! Try 'kafka-client-metrics --help' for the options.\n\
          exit code 1\n\
          $ kafka-client-metrics --alter --name producers --match clientid=a\n\
-         ! kafka-client-metrics: clients have no clientid to match; did you mean client_id?\n\
+         ! kafka-client-metrics: unknown client selector clientid; did you mean client_id?\n\
          exit code 1\n\
          $ kafka-client-metrics --alter --name producers --interval soon\n\
          ! kafka-client-metrics: --interval takes milliseconds or a duration such as 30s, not 'soon'\n\

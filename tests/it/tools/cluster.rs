@@ -44,7 +44,7 @@ async fn a_broker_that_is_not_there_cannot_be_forgotten() {
         )
         .await,
         "$ kafka-cluster unregister --id 7\n\
-         ! kafka-cluster: Broker ID 7 is not currently registered; list-endpoints --include-fenced-brokers shows those that are\n\
+         ! kafka-cluster: Broker ID 7 is not currently registered; run 'list-endpoints --include-fenced-brokers' to see the registered brokers\n\
          exit code 1\n\
          $ kafka-cluster unregister --id 7 --dry-run\n\
          ! kafka-cluster: broker 7 is not registered\n\
@@ -69,9 +69,9 @@ async fn the_last_replica_is_given_up_only_by_force() {
     let holds = "broker 1 still holds 1 replica, and no other broker is in sync for t-0";
     for (line, words) in [
         ("unregister|--id|1", holds),
-        ("unregister|--id|1|--dry-run", "'decommission --id 1' moves them first, and --force unregisters it with them"),
-        ("drain|--id|1|--yes", "t-0 cannot have 1 replicas: there are 0 brokers for it"),
-        ("decommission|--id|1|--dry-run", "t-0 cannot have 1 replicas: there are 0 brokers for it"),
+        ("unregister|--id|1|--dry-run", "use 'decommission --id 1' to move them first, or --force to unregister it anyway"),
+        ("drain|--id|1|--yes", "t-0 cannot have 1 replicas: not enough brokers (0 available)"),
+        ("decommission|--id|1|--dry-run", "t-0 cannot have 1 replicas: not enough brokers (0 available)"),
         ("drain", "--id is missing"),
         ("drain|--id|1,x", "--id takes a number, not 'x'"),
         ("drain|--id|1|--force", "drain does not take --force"),
@@ -82,7 +82,7 @@ async fn the_last_replica_is_given_up_only_by_force() {
         ("rebalance|--heal-after|1m", "--heal-after works only with --continuous"),
         ("rebalance|--continuous|--even-after|soon", "--even-after: 'soon' is not a duration"),
         ("rebalance|--continuous", "add --yes"),
-        ("add-broker|--id|1|--throttle|fast", "--throttle takes bytes a second"),
+        ("add-broker|--id|1|--throttle|fast", "--throttle takes bytes per second"),
         ("add-broker|--id|1|--throttle|10MB", "can mean 10000000 or 10485760"),
     ] {
         refused(at(&broker, &format!("kafka-cluster|{line}")), words).await;

@@ -113,7 +113,7 @@ async fn mistakes_are_found_before_anything_is_sent() {
          ! kafka-configs: topic 'oders' does not exist; did you mean 'orders'?\n\
          exit code 1\n\
          $ kafka-configs --broker one --describe\n\
-         ! kafka-configs: 'one' is not a broker's id, which is a number\n\
+         ! kafka-configs: invalid broker id 'one': expected a number\n\
          ! Try 'kafka-configs --help' for the options.\n\
          exit code 1\n\
          $ kafka-configs --topic orders --user alice --describe\n\
@@ -125,11 +125,11 @@ async fn mistakes_are_found_before_anything_is_sent() {
          ! Try 'kafka-configs --help' for the options.\n\
          exit code 1\n\
          $ kafka-configs --broker= --alter --add-config log.retention.ms=1\n\
-         ! kafka-configs: the value of --broker is empty; is a variable unset? --broker-defaults means the defaults of all\n\
+         ! kafka-configs: the value of --broker is empty; is a variable unset? Use --broker-defaults to select the defaults\n\
          ! Try 'kafka-configs --help' for the options.\n\
          exit code 1\n\
          $ kafka-configs --ip 10.0.0.0/8 --alter --add-config connection_creation_rate=1\n\
-         ! kafka-configs: '10.0.0.0/8' is neither an address nor a host that can be found\n\
+         ! kafka-configs: '10.0.0.0/8' is not an IP address or a resolvable hostname\n\
          ! Try 'kafka-configs --help' for the options.\n\
          exit code 1\n\
          $ kafka-configs --user alice --alter --add-config producer_byterate=1\n\
@@ -173,12 +173,12 @@ async fn quotas_and_credentials_belong_to_users() {
         )
         .await,
         "$ kafka-configs --user alice --alter --add-config SCRAM-SHA-256\n\
-         ! kafka-configs: there is no password, and no terminal to ask for one; give --password-file FILE, which may be /dev/stdin\n\
+         ! kafka-configs: cannot prompt for a password without a terminal; use --password-file FILE, which may be /dev/stdin\n\
          exit code 1\n\
          $ kafka-configs --user alice --alter --add-config SCRAM-SHA-256=[password=secret,iterations=8192]\n\
-         ! kafka-configs: ps shows the secret in --add-config to other users of this machine; leave it out to be asked for it, or use \
+         ! kafka-configs: ps shows the secret in --add-config to other users of this machine; omit it to be prompted, or use \
          --password-file\n\
-         ! kafka-configs: SCRAM-SHA-256: what follows password= is all password; write iterations=N before it, or keep the password \
+         ! kafka-configs: SCRAM-SHA-256: everything after password= is part of the password; write iterations=N before it, or keep the password \
          in a --password-file\n\
          exit code 1\n\
          $ kafka-configs --user alice --alter --delete-config SCRAM-SHA-512\n\

@@ -183,7 +183,7 @@ async fn filters_choose_and_a_template_prints() {
         "c\nd\ne\n",
         "! kafka-console-consumer: --filter-key: '[a' is not a valid regular expression: unclosed character class\n\
          ! Try 'kafka-console-consumer --help' for the options.\nexit code 1\n",
-        "! kafka-console-consumer: --format: unknown token %x; there are %t, %p, %o, %k, %K, %s, %S, %R, %T, %h and %% for a per cent sign\n\
+        "! kafka-console-consumer: --format: unknown token %x; use %t, %p, %o, %k, %K, %s, %S, %R, %T, %h or %% for a percent sign\n\
          ! Try 'kafka-console-consumer --help' for the options.\nexit code 1\n",
         "! kafka-console-consumer: --format and --output cannot be used together\n\
          ! Try 'kafka-console-consumer --help' for the options.\nexit code 1\n",

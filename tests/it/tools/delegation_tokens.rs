@@ -16,7 +16,7 @@ use crate::client::fake_broker::{Action, Bound, metadata, metadata_for};
 async fn strangers_get_no_token() {
     let broker = Broker::start();
     let refused = "! kafka-delegation-tokens: Delegation Token requests are not allowed on PLAINTEXT/1-way SSL channels and on delegation token \
-                   authenticated channels; say in the --command-config file how to authenticate\nexit code 1\n";
+                   authenticated channels; set up authentication in the --command-config file\nexit code 1\n";
     assert_eq!(
         session(&broker, &["kafka-delegation-tokens --create", "kafka-delegation-tokens --describe", "kafka-delegation-tokens --expire"])
             .await,

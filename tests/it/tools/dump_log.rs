@@ -82,8 +82,8 @@ async fn what_is_wrong_with_a_file_is_said_and_is_the_exit_code() {
     assert_eq!(
         transcript("--files bootstrap.checkpoint --value-decoder-class com.example.Avro").await,
         "$ kafka-dump-log --files bootstrap.checkpoint --value-decoder-class com.example.Avro\n\
-         ! kafka-dump-log: decoder com.example.Avro is not built in; there are StringDecoder, IntegerDecoder, LongDecoder and \
-         DefaultDecoder of org.apache.kafka.tools.api\n\
+         ! kafka-dump-log: decoder com.example.Avro is not built in; use StringDecoder, IntegerDecoder, LongDecoder or \
+         DefaultDecoder from org.apache.kafka.tools.api\n\
          ! Try 'kafka-dump-log --help' for the options.\n\
          exit code 1\n"
     );
@@ -94,7 +94,7 @@ async fn a_partition_without_records_has_no_log() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(directory.path().join("partition.metadata"), "version: 0\n").expect("it is written");
     let transcript = call("kafka-dump-log --files 00000000000000000000.log").within(directory.path()).transcript().await;
-    assert!(transcript.contains("! kafka-dump-log: 00000000000000000000.log: no such log; a partition without records has none"));
+    assert!(transcript.contains("! kafka-dump-log: 00000000000000000000.log: no such log; an empty partition has no such file"));
 }
 
 #[tokio::test]

@@ -57,7 +57,7 @@ async fn a_time_that_could_mean_something_else_is_refused() {
     }
     for line in BY_TIME {
         refused(at(&broker, &format!("{line}|2200-01-01T00:00:00.000")), "is in the future").await;
-        refused(at(&broker, &format!("{line}|-1d|12h")), "put a value with blanks in quotes").await;
+        refused(at(&broker, &format!("{line}|-1d|12h")), "quote values that contain spaces").await;
     }
     for line in [BY_TIME[1], BY_TIME[3], BY_TIME[4]] {
         for length in ["-90m", "-PT1H", "PT-1H", "-90m ago"] {
@@ -71,7 +71,7 @@ async fn a_time_that_could_mean_something_else_is_refused() {
     }
     refused(at(&broker, "kafka-topics --alter --topic t --config retention.ms=1,000h"), "can mean 1000h or 1.000h").await;
     let said = at(&broker, "kafka-configs --alter --add-config retention.ms=7d,retention.ms=-1 --topic t| ").transcript().await;
-    assert!(said.contains("the last one counts"), "{said}");
+    assert!(said.contains("using the last value"), "{said}");
     assert!(done(at(&broker, "kafka-configs --describe --topic t")).await.contains("retention.ms=-1 "));
     refused(at(&broker, "kafka-delete-records --topic t --yes --before-offset -1"), "use --all").await;
 
@@ -95,7 +95,7 @@ async fn a_name_is_never_a_pattern_for_a_change() {
         }
     }
     done(at(&broker, "kafka-topics --delete --if-exists --topic pay.v1")).await;
-    refused(at(&broker, "kafka-topics --delete --topic pay-v1 old"), "in quotes").await;
+    refused(at(&broker, "kafka-topics --delete --topic pay-v1 old"), "quote values that contain spaces").await;
     assert_eq!(done(at(&broker, "kafka-topics --list")).await, "pay-v1\n");
     done(at(&broker, "kafka-topics --delete --topic pay.*")).await;
     assert_eq!(done(at(&broker, "kafka-topics --list")).await, "\n");
@@ -163,7 +163,7 @@ async fn every_json_file_is_read_by_the_same_rules() {
             (text.replace("\"TOPIC\"", "\"topic\":\"other\",\"TOPIC\""), "'TOPIC' is there twice"),
             (text.replace("TOPIC", "topik"), "did you mean 'topic'?"),
             (text.replace("orders", "oders"), "did you mean 'orders'?"),
-            (text.replace("orders", "my orders"), "\"my orders\" cannot be the name of a topic"),
+            (text.replace("orders", "my orders"), "\"my orders\" is not a valid topic name"),
             (format!("// plan\n{text}"), "remove the comment"),
             (format!("```json\n{text}\n```"), "remove the lines with ```"),
         ] {

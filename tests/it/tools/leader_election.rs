@@ -57,7 +57,7 @@ async fn mistakes_say_what_is_missing() {
         ("--topic t", "--bootstrap-server and --election-type are missing"),
         (
             "--bootstrap-server h:1 --election-type preferred",
-            "say which partitions, with one of --topic, --all-topic-partitions or --path-to-json-file",
+            "select partitions with one of --topic, --all-topic-partitions or --path-to-json-file",
         ),
         (
             "--bootstrap-server h:1 --election-type prefered --topic t",

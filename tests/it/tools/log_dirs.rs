@@ -53,7 +53,7 @@ async fn json_follows_kafkas_lines_and_stands_alone_on_request() {
              ! kafka-log-dirs: the cluster has no broker 7; it has 1\n\
              exit code 1\n\
              $ kafka-log-dirs --describe --broker-list one\n\
-             ! kafka-log-dirs: --broker-list takes the ids of brokers, not 'one'\n\
+             ! kafka-log-dirs: --broker-list takes broker ids, not 'one'\n\
              ! Try 'kafka-log-dirs --help' for the options.\n\
              exit code 1\n"
         )

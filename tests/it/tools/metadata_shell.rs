@@ -82,5 +82,5 @@ async fn a_broker_may_be_using_the_directory() {
     let line = format!("kafka-metadata-shell --snapshot {} ls /image/topics/byName", data.display());
     assert_eq!(call(&line).transcript().await, format!("$ {line}\nt\n"));
     let line = format!("kafka-metadata-shell --snapshot {} ls", dir.path().display());
-    assert!(call(&line).transcript().await.contains(" holds no metadata of a cluster; name a data directory"));
+    assert!(call(&line).transcript().await.contains(" contains no cluster metadata; specify a data directory"));
 }

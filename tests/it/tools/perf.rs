@@ -170,9 +170,9 @@ async fn arguments_that_kafka_refuses_are_refused() {
         printed.strip_suffix(end).and_then(|it| it.strip_prefix(start)).unwrap_or_else(|| panic!("{transcript}")).to_owned()
     };
     assert_eq!(refused("--num-records 10 --record-size 50 --throughput -1").await, "--topic is missing");
-    let needed = "the records' content is missing: add --record-size BYTES, --payload-file FILE or --payload-monotonic";
+    let needed = "no payload specified; add --record-size BYTES, --payload-file FILE or --payload-monotonic";
     assert_eq!(refused("--topic t --num-records 10 --throughput -1").await, needed);
-    let zero = "--num-records takes a number above 0, not 0";
+    let zero = "--num-records must be greater than 0, not 0";
     assert_eq!(refused("--topic t --num-records 0 --record-size 50 --throughput -1").await, zero);
     assert_eq!(refused("--topic t stray --num-records 1 --record-size 50").await, "unrecognized arguments: 'stray'");
     let nowhere = call("kafka-producer-perf-test --topic t --num-records 1 --record-size 5 --throughput -1").transcript().await;
@@ -193,7 +193,7 @@ async fn records_that_fail_are_counted_and_make_the_exit_code() {
     let broker = Broker::start();
     broker.connect().create_topic_with("t", 1, &[("max.message.bytes", "200")]);
     let line = "kafka-producer-perf-test --topic t --num-records 5 --record-size 400 --throughput -1 --command-property batch.size=1";
-    let lost = "5 of 5 records were not delivered, the first because: \
+    let lost = "5 of 5 records were not delivered; first error: \
                 The request included a message larger than the max message size the server will accept.";
     assert_eq!(session(&broker, &[line]).await, format!("$ {line}\n! kafka-producer-perf-test: {lost}\nexit code 1\n"));
     let nothing =

@@ -31,7 +31,7 @@ fn record(value: &str) -> ToPrint<'_> {
 fn outputs(filter: &str, record: &ToPrint<'_>) -> Result<String, Excess> {
     let mut query = Query::selection(filter).unwrap_or_else(|error| panic!("{filter}: {error}"));
     let texts = query.select(record, false)?.into_iter().map(|text| String::from_utf8(text).expect("JSON is text"));
-    Ok(texts.chain(query.notices("!").into_iter().filter(|notice| notice.contains("left out"))).collect::<Vec<_>>().join(" "))
+    Ok(texts.chain(query.notices("!").into_iter().filter(|notice| notice.contains("skipped"))).collect::<Vec<_>>().join(" "))
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn filters_give_what_jq_gives_and_numbers_stay_exact() {
         (r#"[{name: "a", value: false}, {Key: "b", Value: 2}] | from_entries"#, r#"{"a":false,"b":2}"#),
         (r#""b" | scan("(a)?(b)"), scan("b"), capture("(?<x>a)?b")"#, r#"[null,"b"] "b" {"x":null}"#),
         ("try (.tags[] |= error(1)) catch ., (label $out | .tags[] |= break $out)", "1"),
-        (".a, .a.b", r#"! failed on and left out 1 record, at offset 7 of t-2: cannot index 2 with "b""#),
+        (".a, .a.b", r#"! failed on and skipped 1 record, at offset 7 of t-2: cannot index 2 with "b""#),
     ] {
         assert_eq!(outputs(filter, &ToPrint { headers: &headers, ..record(value) }).as_deref(), Ok(expected), "{filter}");
     }
@@ -77,15 +77,15 @@ fn a_mistake_in_a_filter_is_named_with_its_place() {
         (".a > ", "value expected at the end"),
         (".ä", "unexpected character at character 2 (ä)"),
         (".a > 1 && .b", "unexpected character at character 8 (&& .b); write and"),
-        (".a == 'x'", "a string stands between"),
+        (".a == 'x'", "use double quotes for strings"),
         (".a = 1", "compare with =="),
         ("amount > 1", "the field .amount"),
         (".a | startwith(\"x\")", "did you mean startswith?"),
-        ("$value", "unknown variable at character 1 ($value); the value is ."),
+        ("$value", "unknown variable at character 1 ($value); use . for the value"),
         ("import \"a\" as $a; $a", "cannot import"),
         ("include \"a\"; .", "cannot import"),
         ("def f(g): f(g); f(.)", "cannot call itself"),
-        (&".a".repeat(5000), "a path may have 128 parts"),
+        (&".a".repeat(5000), "a path is limited to 128 parts"),
         (&"(".repeat(16_000), "closing parenthesis expected"),
     ] {
         let error = Query::condition(filter).err().unwrap_or_default();

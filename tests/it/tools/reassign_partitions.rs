@@ -112,13 +112,13 @@ async fn a_plan_with_a_mistake_moves_nothing() {
          ! kafka-reassign-partitions: DIR/name.json: partitions[0]: 'replica' is unknown; did you mean 'replicas'?\n\
          exit code 1\n\
          $ kafka-reassign-partitions --execute --topic t --replication-factor 2\n\
-         ! kafka-reassign-partitions: t-0 cannot have 2 replicas: there are 1 brokers for it\n\
+         ! kafka-reassign-partitions: t-0 cannot have 2 replicas: not enough brokers (1 available)\n\
          exit code 1\n\
          $ kafka-reassign-partitions --execute --remove-broker 1 --dry-run\n\
-         ! kafka-reassign-partitions: t-0 cannot have 1 replicas: there are 0 brokers for it\n\
+         ! kafka-reassign-partitions: t-0 cannot have 1 replicas: not enough brokers (0 available)\n\
          exit code 1\n\
          $ kafka-reassign-partitions --execute --topic t\n\
-         ! kafka-reassign-partitions: where to move --topic is missing: --to-brokers, --remove-broker or --replication-factor\n\
+         ! kafka-reassign-partitions: --topic needs a target: --to-brokers, --remove-broker or --replication-factor\n\
          ! Try 'kafka-reassign-partitions --help' for the options.\n\
          exit code 1\n\
          $ kafka-reassign-partitions --execute --list\n\

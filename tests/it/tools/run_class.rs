@@ -36,8 +36,8 @@ async fn what_needs_java_is_refused() {
     for (words, expected) in [
         ("kafka.tools.GetOffsetShel", "did you mean org.apache.kafka.tools.GetOffsetShell?"),
         ("kafka.tools.JmxTool", "there is no JMX"),
-        ("com.example.Main", "no tool has the class com.example.Main"),
-        ("-Djava.security.auth.login.config=jaas kafka.admin.TopicCommand", "-Djava.security.auth.login.config is an option of Java"),
+        ("com.example.Main", "unknown class com.example.Main"),
+        ("-Djava.security.auth.login.config=jaas kafka.admin.TopicCommand", "-Djava.security.auth.login.config is a JVM option"),
         ("-daemon org.apache.kafka.tools.TopicCommand", "-daemon works only with kafka.Kafka"),
     ] {
         let said = call(&format!("kafka-run-class {words}")).transcript().await;

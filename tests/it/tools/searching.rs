@@ -46,9 +46,9 @@ async fn conditions_choose_records_and_tell_what_they_left_out() {
     assert_eq!(out, "{\"amount\":150.10,\"offset\":1}\n{\"amount\":\"7\",\"offset\":4}\n");
     assert_eq!(
         err,
-        "--where left out values that are not JSON: 1 record, at offset 2 of t-0\n\
-         --where failed on and left out 1 record, at offset 3 of t-0: cannot index [1] with \"amount\"\n\
-         --where compared a string with a number in 1 record, at offset 4 of t-0; in jq every string is greater, so convert it, as with tonumber\n"
+        "--where skipped values that are not JSON: 1 record, at offset 2 of t-0\n\
+         --where failed on and skipped 1 record, at offset 3 of t-0: cannot index [1] with \"amount\"\n\
+         --where compared a string with a number in 1 record, at offset 4 of t-0; jq sorts strings after numbers, so convert it with tonumber\n"
     );
     let (out, err) = told(search("--where|.amout > 100")).await;
     assert!(out.is_empty() && err.ends_with("--where: no record had the field .amout; did you mean .amount?\n"), "{err}");
@@ -75,7 +75,7 @@ async fn a_group_loses_no_record_to_a_search() {
     for flags in [" --where .>1", " --select .", " --key k"] {
         refused(member(flags), "the group would never get the records").await;
     }
-    refused(at(&broker, "kafka-console-share-consumer --topic t --where .>1"), "would use up the deliveries").await;
+    refused(at(&broker, "kafka-console-share-consumer --topic t --where .>1"), "would use up the delivery attempts").await;
     assert_eq!(done(member(" --where .>1 --command-property enable.auto.commit=false")).await, "2\n3\n");
     refused(member(" --yes").argument("--where=def f: f + 1; . > 1 and f"), "offset 1 of t-0").await;
     assert_eq!(done(member("")).await, "2\n3\n", "the record at which a filter was stopped is not committed");

@@ -49,6 +49,6 @@ async fn a_broker_is_left_running_and_stopped_by_its_id() {
 #[tokio::test]
 async fn a_file_is_needed() {
     let usage = call("kafka-server-start --override a=b").transcript().await;
-    assert!(usage.contains("! kafka-server-start: name the node's properties file\n"), "{usage}");
+    assert!(usage.contains("! kafka-server-start: specify the node's properties file\n"), "{usage}");
     assert!(call("kafka-server-start /none.properties").transcript().await.contains("cannot read /none.properties"));
 }

@@ -99,7 +99,7 @@ async fn topics_are_named_and_never_matched() {
     assert_eq!(says(&broker, "topics create a-b list -p 2 -- -x").await, "Created topic a-b.\nCreated topic list.\nCreated topic -x.\n");
     for verb in ["delete", "describe", "alter -p 3"] {
         fails(ottla(&broker, &format!("topics {verb} a.b")), "topic 'a.b' does not exist").await;
-        fails(ottla(&broker, &format!("topics {verb} a.*")), "cannot be the name of a topic; for a pattern use 'ottla topics --").await;
+        fails(ottla(&broker, &format!("topics {verb} a.*")), "is not a valid topic name; for a pattern use 'ottla topics --").await;
     }
     fails(ottla(&broker, "topics delete a.b").variable("KAFKA_CLI_COMPAT", "4.3"), "topic 'a.b' does not exist").await;
     fails(ottla(&broker, "topics delete a-b gone"), "topic 'gone' does not exist").await;
@@ -136,11 +136,11 @@ async fn mistakes_are_told_in_the_form_that_was_typed() {
         ("configs get topik t", "unknown type 'topik'; did you mean 'topic'?"),
         ("configs set user producer_byte_rate=1 consumer_byte_rate=1", "the name of the user is missing before producer_byte_rate"),
         ("configs set topic t", "CONFIG=VALUE is missing"),
-        ("configs set user u SCRAM-SHA-256=password=two words", "a word is not CONFIG=VALUE"),
+        ("configs set user u SCRAM-SHA-256=password=two words", "expected CONFIG=VALUE"),
         ("acls allow alice topic t", "OPERATIONS is missing"),
         ("acls allow alice read", "RESOURCE, such as 'topic orders', is missing"),
         ("acls allow alice consume topic t", "'consume' needs a topic and a group"),
-        ("acls deny alice read topic shop-*", "write 'shop-' and --prefixed"),
+        ("acls deny alice read topic shop-*", "use 'shop-' with --prefixed"),
     ] {
         fails(ottla(&broker, line).input(b"a\n"), words).await;
     }

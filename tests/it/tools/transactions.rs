@@ -53,7 +53,7 @@ async fn an_open_transaction_is_shown_and_ended() {
              $ kafka-transactions force-terminate --transactional-id x --dry-run\n\
              The transaction of 'x', which is Ongoing, would be ended.\n\
              $ kafka-transactions force-terminate --transactional-id y\n\
-             ! kafka-transactions: no transactional id 'y'; 'kafka-transactions list' shows those there are\n\
+             ! kafka-transactions: no transactional id 'y'; run 'kafka-transactions list' to see the existing ids\n\
              exit code 1\n\
              $ kafka-transactions describe --transactional-id x --topic t\n\
              ! kafka-transactions: describe does not take --topic\n\
@@ -64,7 +64,7 @@ async fn an_open_transaction_is_shown_and_ended() {
              ! Try 'kafka-transactions --help' for the options.\n\
              exit code 1\n\
              $ kafka-transactions abort --topic t --partition 0 --start-offset 900\n\
-             ! kafka-transactions: Could not find any open transactions starting at offset 900 on partition t-0; open ones start at 0\n\
+             ! kafka-transactions: Could not find any open transactions starting at offset 900 on partition t-0; open transactions start at 0\n\
              exit code 1\n\
              $ kafka-transactions abort --topic t --partition 0 --start-offset 0 --dry-run\n\
              The transaction of producer {id} in t-0 would be aborted.\n\

@@ -135,7 +135,7 @@ pub(super) fn rewrite(command: &Command, args: &[String], strict: bool, other_to
         let is_attached = attached.is_some();
         let mut value = match takes {
             Takes::Nothing if is_attached && !strict => {
-                return Err(Usage(format!("--{long} takes no value; leave out '={}'", attached.unwrap_or_default())));
+                return Err(Usage(format!("--{long} takes no value; remove '={}'", attached.unwrap_or_default())));
             }
             Takes::Nothing => None,
             Takes::Optional => {

@@ -71,7 +71,7 @@ fn unambiguous_beginnings_are_enough_but_not_in_strict_mode() {
 
 #[test]
 fn a_value_for_a_bare_flag_is_refused() {
-    assert_eq!(rewritten("--execute=false"), Err("--execute takes no value; leave out '=false'".into()));
+    assert_eq!(rewritten("--execute=false"), Err("--execute takes no value; remove '=false'".into()));
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn flags_of_earlier_releases_name_their_successors() {
     let read = |line: &str| rewrite(&sample(), &words(line), false).map(|it| (it.words.join(" "), it.notices.join("; ")));
     let renamed = "--broker-list is now called --bootstrap-server";
     assert_eq!(read("--broker-list h:1"), Ok(("--bootstrap-server=h:1".into(), renamed.into())));
-    let unneeded = "--new-consumer has no effect: there is no other consumer now";
+    let unneeded = "--new-consumer has no effect: the old consumer was removed";
     assert_eq!(read("--new-consumer --list"), Ok(("--list".into(), unneeded.into())));
     assert_eq!(read("--threads 5 --list").unwrap().0, "--list");
     assert_eq!(read("--threads=5 --list").unwrap().0, "--list");

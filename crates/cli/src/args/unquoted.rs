@@ -38,7 +38,7 @@ impl Options {
             if !word.trim().is_empty() && !HARMLESS.contains(&flag) {
                 // The word may be the end of a password.
                 let which = if value.contains('=') { "a word".to_owned() } else { format!("'{word}'") };
-                return Err(Usage(format!("{which} after the value of --{flag} belongs to no option; put a value with blanks in quotes")));
+                return Err(Usage(format!("{which} after the value of --{flag} belongs to no option; quote values that contain spaces")));
             }
         }
         Ok(())

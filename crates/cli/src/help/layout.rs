@@ -128,7 +128,9 @@ fn row(arg: &Arg, has_letters: bool) -> Row {
     if !choices.iter().all(|choice| help.to_lowercase().contains(&choice.to_lowercase())) {
         help = format!("{help} ({})", choices.join(", "));
     }
-    let value = arg.get_value_names().and_then(|names| names.first()).map_or("", |name| name.trim_end_matches(",..."));
+    let value = arg.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str());
+    // Nearly every command has this flag, whose full form would widen the column.
+    let value = if value == "HOST:PORT,..." { "HOST:PORT" } else { value };
     let Some(long) = arg.get_long() else { return (value.to_owned(), help) };
     let letter = arg.get_short().map_or_else(|| if has_letters { "    " } else { "" }.to_owned(), |letter| format!("-{letter}, "));
     let name = match value {

@@ -92,7 +92,7 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
     };
     tokio::select! {
         () = consumer.close(CLOSING) => {}
-        () = hurry => session.warn("the group may get the last records again: the broker has not answered"),
+        () = hurry => session.warn("the broker did not respond, so the last records may be delivered again"),
         () = stop.wait_for_second_signal() => end = End::Stopped(Ending::Again),
     }
     tokio::select! {
@@ -167,8 +167,9 @@ impl Reading<'_> {
                     is_told = true;
                     let (group, topic) = (shell_word(&self.request.group), shell_word(&self.request.topic));
                     session.warn(format_args!(
-                        "nothing to read yet; a new share group starts at the end of a topic: to read what is there, stop this and call \
-                         kafka-share-groups --reset-offsets --group {group} --topic {topic} --to-earliest --execute"
+                        "nothing to read yet; a new share group starts at the end of a topic: to read existing records, stop this \
+                         consumer and run kafka-share-groups --reset-offsets --group {group} --topic {topic} --to-earliest \
+                         --execute"
                     ));
                 }
                 continue;
@@ -282,7 +283,7 @@ impl Reading<'_> {
             self.consumer.acknowledge(record, acknowledge_type).map_err(|error| End::Failed(unwrapped(error)))?;
         }
         if has_come_again && failed.is_none() {
-            session.warn("the released records are coming again, so reading ends before it uses up their deliveries");
+            session.warn("released records are being redelivered; stopping before they reach the delivery limit");
             return Err(End::Done);
         }
         failed.map_or(Ok(()), Err)

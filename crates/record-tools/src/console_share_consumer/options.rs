@@ -107,8 +107,8 @@ impl Request {
         options.require("topic")?;
         if let Some(flag) = filter::given(options) {
             return Err(Usage(format!(
-                "--{flag} would use up the deliveries of the records that it leaves out, and the group would lose them; \
-                 kafka-console-consumer has the same option and takes nothing from the group"
+                "--{flag} would use up the delivery attempts of the records it skips, and the group would lose them; use \
+                 kafka-console-consumer to filter without affecting the group"
             ))
             .into());
         }

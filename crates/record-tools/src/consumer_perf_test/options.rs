@@ -107,7 +107,7 @@ impl Request {
         }
         let records = options.parsed::<i64>("num-records")?.or(options.parsed("messages")?).unwrap_or_default();
         if records <= 0 && !session.compat() {
-            return Err(Usage(format!("--num-records takes 1 or more, not {records}")).into());
+            return Err(Usage(format!("--num-records must be at least 1, not {records}")).into());
         }
         let timeout_ms = match options.value("timeout")? {
             Some("") | None => TIMEOUT_MS,
@@ -115,7 +115,7 @@ impl Request {
         };
         let interval_ms = options.parsed::<i64>("reporting-interval")?.unwrap_or(REPORTING_INTERVAL_MS);
         if interval_ms <= 0 {
-            let ours = format!("--reporting-interval takes 1 or more, not {interval_ms}");
+            let ours = format!("--reporting-interval must be at least 1, not {interval_ms}");
             return Err(options.mistake("Reporting interval must be greater than 0.", ours).into());
         }
         let pattern = options.value("date-format")?.unwrap_or(DATE_FORMAT);
@@ -197,7 +197,7 @@ mod tests {
         assert_eq!(with("--topic t --include t --num-records 1"), "--include and --topic cannot be used together");
         assert_eq!(with("--topic t"), "--num-records is missing");
         assert_eq!(with("--topic t --messages 1 --num-records 1"), "--messages and --num-records cannot be used together");
-        assert_eq!(with("--topic t --messages 1 --reporting-interval 0"), "--reporting-interval takes 1 or more, not 0");
+        assert_eq!(with("--topic t --messages 1 --reporting-interval 0"), "--reporting-interval must be at least 1, not 0");
         assert!(refused(&format!("{servers} --topic t --messages 1 --date-format b")).ends_with("Illegal pattern character 'b'"));
         let request = read(&format!("{servers} --include t.* --messages 7 --timeout")).unwrap();
         assert_eq!((request.topics, request.records, request.timeout), (Topics::Matching("t.*".into()), 7, Duration::from_secs(10)));

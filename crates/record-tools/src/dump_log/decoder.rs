@@ -64,7 +64,7 @@ impl BytesDecoder {
             "LongDecoder" | "long" => Ok(BytesDecoder::Long),
             "DefaultDecoder" => Ok(BytesDecoder::Default),
             _ => Err(Usage(format!(
-                "decoder {name} is not built in; there are StringDecoder, IntegerDecoder, LongDecoder and DefaultDecoder of \
+                "decoder {name} is not built in; use StringDecoder, IntegerDecoder, LongDecoder or DefaultDecoder from \
                  org.apache.kafka.tools.api"
             ))),
         }

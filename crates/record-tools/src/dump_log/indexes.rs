@@ -61,8 +61,11 @@ impl Dump<'_> {
             let position = self.position_in(&log, entry.position)?;
             let end = position.saturating_add(u64::try_from(self.request.max_message_size).unwrap_or(0));
             let batch = log.batches(position, end).next_batch()?.ok_or_else(|| {
-                Failure::new(format!("no batch at position {position} of {}, to which an entry points", self.sibling(".log").display()))
-                    .advise("a batch that exceeds --max-message-size is not found either")
+                Failure::new(format!(
+                    "an index entry points to position {position} of {}, but no batch starts there",
+                    self.sibling(".log").display()
+                ))
+                .advise("if the batch is larger than --max-message-size, raise that limit")
             })?;
             let last_offset = batch.header.last_offset();
             if last_offset != entry.offset {

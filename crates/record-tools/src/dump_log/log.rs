@@ -28,7 +28,7 @@ impl Dump<'_> {
             // Ottla's broker creates the first log file with the first record. Later log files have
             // names with other offsets.
             return Err(Failure::new(format!("{}: no such log", self.file))
-                .advise("a partition without records has none; ls shows what is in its directory")
+                .advise("an empty partition has no such file; check its directory")
                 .into());
         }
         let log = LogFile::open(self.path)?;
@@ -74,7 +74,7 @@ impl Dump<'_> {
         }
         if self.name().ends_with(".checkpoint") {
             let id = SnapshotId::from_file_name(self.name())
-                .ok_or_else(|| Failure::new(format!("{}: its name is not that of a snapshot", self.file)))?;
+                .ok_or_else(|| Failure::new(format!("{}: not a valid snapshot file name", self.file)))?;
             return match self.json() {
                 true => self.line("snapshot", json!({"endOffset": id.end_offset, "epoch": id.epoch})),
                 false => Ok(writeln!(self.session.out, "Snapshot end offset: {}, epoch: {}", id.end_offset, id.epoch)?),

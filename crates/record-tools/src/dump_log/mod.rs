@@ -139,7 +139,7 @@ impl Dump<'_> {
     /// Returns the base offset, with which the file's name begins.
     fn base_offset(&self) -> Result<i64, Failure> {
         let word = self.name().split('.').next().unwrap_or_default();
-        word.parse().map_err(|_| Failure::new(format!("{}: its name does not begin with an offset", self.file)))
+        word.parse().map_err(|_| Failure::new(format!("{}: the file name does not start with an offset", self.file)))
     }
 
     fn name(&self) -> &str {
@@ -175,7 +175,7 @@ impl Dump<'_> {
             Some(".snapshot") => self.dump_producer_snapshot(),
             _ if self.path.is_dir() && !self.session.compat() => {
                 let example = self.path.join("00000000000000000000.log");
-                self.session.warn(format_args!("{} is a directory; name files in it, such as {}", self.file, example.display()));
+                self.session.warn(format_args!("{} is a directory; specify files, such as {}", self.file, example.display()));
                 self.is_bad = true;
                 Ok(())
             }

@@ -164,7 +164,7 @@ fn check(received: &[ConsumerRecord], key: &[u8], value: &[u8], headers: &[Recor
     match received.len() {
         1 => Ok(()),
         count => Err(Failure::new(format!("Only one result was expected during this test. We found [{count}]"))
-            .advise("the topic must be nobody else's while the test runs")),
+            .advise("make sure that no other client writes to the topic during the test")),
     }
 }
 

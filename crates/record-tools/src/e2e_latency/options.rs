@@ -84,7 +84,7 @@ impl<'a> Values<'a> {
             size @ 0.. => Ok(size.unsigned_abs() as usize),
             size => {
                 let kafkas = format!("Value for --{name} must be a non-negative integer.");
-                Err(self.options.mistake(kafkas, format!("--{name} takes 0 or more, not {size}")))
+                Err(self.options.mistake(kafkas, format!("--{name} must be at least 0, not {size}")))
             }
         }
     }
@@ -98,9 +98,9 @@ impl Request {
             let usage = "Usage: bootstrap-server topic num-records producer-acks record-size [optional] command-config";
             let count = words.len();
             if !session.compat() {
-                let message = format!("{count} arguments without a name: 5 or 6 are needed");
+                let message = format!("expected 5 or 6 positional arguments, got {count}");
                 return Err(Failure::new(message)
-                    .advise("better name them: --topic, --num-records, --producer-acks, --record-size")
+                    .advise("use named options: --topic, --num-records, --producer-acks, --record-size")
                     .into());
             }
             let rule = format!("Invalid number of arguments. Expected 5 or 6 positional arguments, but got {count}. {usage}");
@@ -129,14 +129,14 @@ impl Request {
         let records = values.number::<i32>("num-records")?.unwrap_or_default();
         if records <= 0 {
             let kafkas = "Value for --num-records must be a positive integer.";
-            return Err(options.mistake(kafkas, format!("--num-records takes 1 or more, not {records}")).into());
+            return Err(options.mistake(kafkas, format!("--num-records must be at least 1, not {records}")).into());
         }
         let header_value_size = match values.number::<i32>("record-header-size")?.unwrap_or_default() {
             -1 => None,
             size @ 0.. => Some(size.unsigned_abs() as usize),
             size => {
                 let kafkas = "Value for --record-header-size must be a non-negative integer or -1 for null header value.";
-                let ours = format!("--record-header-size takes 0 or more, or -1 for a null value, not {size}");
+                let ours = format!("--record-header-size must be at least 0, or -1 for a null value, not {size}");
                 return Err(options.mistake(kafkas, ours).into());
             }
         };
@@ -201,7 +201,7 @@ mod tests {
             assert_eq!(request.producer.string("acks"), Some("all"));
             assert_eq!(request.consumer.bootstrap_servers()[0].to_string(), "h:1");
         }
-        assert!(refused("h:1 t 5 all").starts_with("4 arguments without a name: 5 or 6 are needed; better name them: "));
+        assert!(refused("h:1 t 5 all").starts_with("expected 5 or 6 positional arguments, got 4; use named options: "));
         assert!(refused("h:1 t 5 all 7 /no/such/file").contains("/no/such/file"));
     }
 
@@ -209,9 +209,9 @@ mod tests {
     fn numbers_are_checked_as_by_kafka() {
         assert_eq!(refused("--topic t"), "--bootstrap-server is missing");
         assert!(refused(&NAMED.replace("all", "0")).starts_with("--producer-acks takes 1 or all, not '0'"));
-        assert_eq!(refused(&NAMED.replace('5', "0")), "--num-records takes 1 or more, not 0");
+        assert_eq!(refused(&NAMED.replace('5', "0")), "--num-records must be at least 1, not 0");
         assert_eq!(refused(&NAMED.replace('5', "five")), "--num-records takes a number, not 'five'");
-        assert_eq!(refused(&NAMED.replace('7', "-1")), "--record-size takes 0 or more, not -1");
+        assert_eq!(refused(&NAMED.replace('7', "-1")), "--record-size must be at least 0, not -1");
         let request = read(&format!("{NAMED} --num-headers 2 --record-header-size=-1 --record-key-size")).unwrap();
         assert_eq!((request.headers, request.header_value_size, request.key_size), (2, None, 0));
         assert!(refused(&format!("{NAMED} --record-header-size=-2")).contains("or -1 for a null value"));

@@ -168,12 +168,12 @@ async fn test(session: &mut Session, request: &Request, config: &ClientConfig) -
 async fn start(session: &mut Session, request: &Request, config: &ClientConfig) -> anyhow::Result<Producer> {
     let producer = connect::reach_or_begin::<Producer>(session, config, Some(connect::call_limit(config))).await?;
     if request.transaction.is_some() {
-        producer.init_transactions().await.context("cannot begin to use the transactional id")?;
+        producer.init_transactions().await.context("cannot initialize transactions")?;
     }
     // In Kafka's tool each record waits for its topic separately.
     if !session.compat() {
         let topic = &request.topic;
-        let (message, notice) = (format!("Looking for topic '{topic}'"), format!("topic '{topic}' is not there yet"));
+        let (message, notice) = (format!("Looking for topic '{topic}'"), format!("topic '{topic}' does not exist yet"));
         let found = session.patiently(&message, &notice, producer.partitions_for(topic)).await;
         match found {
             Ok(_) => {}
@@ -452,7 +452,7 @@ fn conclude(
     session.out.flush()?;
     if let Some(error) = &failures.first {
         let were = if failures.count == 1 { "was" } else { "were" };
-        let message = format!("{} of {offered} records {were} not delivered, the first because: {error}", failures.count);
+        let message = format!("{} of {offered} records {were} not delivered; first error: {error}", failures.count);
         session.report(&Failure::new(message).caused_by(error).into());
     }
     match ended? {

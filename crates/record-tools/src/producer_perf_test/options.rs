@@ -138,7 +138,7 @@ fn positive<T: PartialOrd + Default + Display + FromStr>(options: &Options, name
     match options.parsed::<T>(name)? {
         Some(number) if number <= T::default() => {
             let kafkas = format!("--{name} should be greater than zero.");
-            Err(options.mistake(kafkas, format!("--{name} takes a number above 0, not {number}")))
+            Err(options.mistake(kafkas, format!("--{name} must be greater than 0, not {number}")))
         }
         number => Ok(number),
     }
@@ -164,10 +164,7 @@ impl Request {
             [_] => {}
             [] => {
                 let kafkas = "one of the arguments --record-size --payload-file --payload-monotonic is required";
-                return mistake(
-                    kafkas,
-                    "the records' content is missing: add --record-size BYTES, --payload-file FILE or --payload-monotonic",
-                );
+                return mistake(kafkas, "no payload specified; add --record-size BYTES, --payload-file FILE or --payload-monotonic");
             }
             [first, second, ..] => {
                 let kafkas = format!("argument --{second}: not allowed with argument --{first}");
@@ -180,7 +177,7 @@ impl Request {
             let kafkas = "The value for --warmup-records must be strictly fewer than the number of records in the test, --num-records.";
             return mistake(
                 kafkas,
-                &format!("--warmup-records {warmup} leaves nothing to measure of {records} records; raise --num-records"),
+                &format!("--warmup-records {warmup} leaves none of the {records} records to measure; raise --num-records"),
             );
         }
         let size = positive::<i32>(options, "record-size")?;
@@ -192,7 +189,7 @@ impl Request {
         for (new, old) in [("command-property", "producer-props"), ("command-config", "producer.config")] {
             if options.has(new) && options.has(old) {
                 let kafkas = format!("--{new} and --{old} cannot be specified together.");
-                return mistake(&kafkas, &format!("--{old} is the former name of --{new}; use only --{new}"));
+                return mistake(&kafkas, &format!("--{old} is a deprecated alias for --{new}; use only --{new}"));
             }
         }
         let duration_ms = positive::<i64>(options, "transaction-duration-ms")?;
@@ -286,7 +283,7 @@ fn config(session: &mut Session, options: &Options, wants_transactions: bool) ->
                 builder = builder.property(name, value);
             }
             _ if compat => return Err(Failure::new(format!("Invalid property: {property}")).into()),
-            _ => return Err(Failure::new(format!("'{property}' is not a property; write NAME=VALUE, as in acks=all")).into()),
+            _ => return Err(Failure::new(format!("invalid property '{property}'; use NAME=VALUE, such as acks=all")).into()),
         }
     }
     if let Some(id) = options.value("transactional-id")? {
@@ -326,7 +323,7 @@ mod tests {
 
     #[test]
     fn one_kind_of_record_is_needed_and_no_more() {
-        let needed = "the records' content is missing: add --record-size BYTES, --payload-file FILE or --payload-monotonic";
+        let needed = "no payload specified; add --record-size BYTES, --payload-file FILE or --payload-monotonic";
         assert_eq!(read(&format!("{WHERE} --num-records 1")).unwrap_err(), needed);
         let both = read(&format!("{WHERE} --num-records 1 --payload-monotonic --record-size 5")).unwrap_err();
         assert_eq!(both, "--record-size and --payload-monotonic cannot be used together");
@@ -339,11 +336,11 @@ mod tests {
     #[test]
     fn numbers_are_checked_as_by_kafka() {
         let refused = |more: &str| read(&format!("{WHERE} --payload-monotonic {more}")).unwrap_err();
-        assert_eq!(refused("--num-records 0"), "--num-records takes a number above 0, not 0");
+        assert_eq!(refused("--num-records 0"), "--num-records must be greater than 0, not 0");
         assert_eq!(refused("--num-records x"), "--num-records takes a number, not 'x'");
-        assert!(refused("--num-records 5 --warmup-records 5").starts_with("--warmup-records 5 leaves nothing to measure"));
-        assert_eq!(refused("--num-records 5 --reporting-interval 0"), "--reporting-interval takes a number above 0, not 0");
-        assert_eq!(refused("--num-records 5 --transaction-duration-ms 0"), "--transaction-duration-ms takes a number above 0, not 0");
+        assert!(refused("--num-records 5 --warmup-records 5").starts_with("--warmup-records 5 leaves none of the"));
+        assert_eq!(refused("--num-records 5 --reporting-interval 0"), "--reporting-interval must be greater than 0, not 0");
+        assert_eq!(refused("--num-records 5 --transaction-duration-ms 0"), "--transaction-duration-ms must be greater than 0, not 0");
         assert!(refused("--num-records 5 --throughput 0").starts_with("--throughput 0 would send nothing"));
         let refused = |more: &str| read_as(true, &format!("--topic t --payload-monotonic {more}")).unwrap_err();
         assert_eq!(refused("--num-records 5"), "argument --throughput is required");
@@ -358,10 +355,10 @@ mod tests {
         assert_eq!(config.bootstrap_servers()[0].to_string(), "h:1");
         assert_eq!(
             read(&format!("{WHERE} --num-records 1 --payload-monotonic --command-property x")).unwrap_err(),
-            "'x' is not a property; write NAME=VALUE, as in acks=all"
+            "invalid property 'x'; use NAME=VALUE, such as acks=all"
         );
         let both = read(&format!("{words} --command-property acks=0")).unwrap_err();
-        assert_eq!(both, "--producer-props is the former name of --command-property; use only --command-property");
+        assert_eq!(both, "--producer-props is a deprecated alias for --command-property; use only --command-property");
     }
 
     #[test]

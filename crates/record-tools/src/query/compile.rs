@@ -26,13 +26,13 @@ pub(super) struct Compiled {
 
 pub(super) fn compile(text: &str, is_condition: bool) -> Result<Compiled, String> {
     if text.len() > TEXT_BYTES {
-        return Err(format!("a filter may have {TEXT_BYTES} bytes, and this one has {}", text.len()));
+        return Err(format!("a filter is limited to {TEXT_BYTES} bytes, but this one has {}", text.len()));
     }
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size((4 << 20) + STACK_PER_BYTE * text.len());
         let compiling = thread.spawn_scoped(scope, || compile_here(text, is_condition));
         let compiling = compiling.map_err(|error| format!("cannot start a thread: {error}"))?;
-        compiling.join().unwrap_or_else(|_| Err("jaq cannot compile this filter; write it another way".to_owned()))
+        compiling.join().unwrap_or_else(|_| Err("jaq cannot compile this filter; try rewriting it".to_owned()))
     })
 }
 
@@ -86,8 +86,8 @@ fn assigns(term: &Term<&str>) -> bool {
 /// not see the stack grow.
 fn check_stack(term: &Term<&str>) -> Result<(), String> {
     match term {
-        Term::Path(_, path) if path.0.len() > DEPTH => Err(format!("a path may have {DEPTH} parts")),
-        Term::Call(_, arguments) if arguments.len() > DEPTH => Err(format!("a call may have {DEPTH} arguments")),
+        Term::Path(_, path) if path.0.len() > DEPTH => Err(format!("a path is limited to {DEPTH} parts")),
+        Term::Call(_, arguments) if arguments.len() > DEPTH => Err(format!("a call is limited to {DEPTH} arguments")),
         // Each call would keep the filter of the call before, and jaq drops that chain by recursion.
         Term::Def(definitions, _) => {
             for Def { name, args, body } in definitions {
@@ -123,7 +123,7 @@ fn unexpected(text: &str, part: &str, problem: &str) -> String {
         Some('&') => "; write and",
         Some('|') => "; write or",
         Some('!') => "; write != or | not",
-        Some('\'' | '“' | '‘' | '„') => "; a string stands between \" and \"",
+        Some('\'' | '“' | '‘' | '„') => "; use double quotes for strings",
         _ => "",
     };
     format!("{problem} {}{advice}", place(text, rest))
@@ -131,7 +131,7 @@ fn unexpected(text: &str, part: &str, problem: &str) -> String {
 
 fn undefined(text: &str, name: &str, kind: &Undefined) -> String {
     let advice = match kind {
-        Undefined::Var => format!("; the value is . and there are {}", listed(VARIABLES, "and")),
+        Undefined::Var => format!("; use . for the value, or one of {}", listed(VARIABLES, "and")),
         Undefined::Filter(count) => {
             let (definitions, functions) = (library::definitions(), library::functions());
             let known = definitions.iter().map(|definition| definition.name).chain(functions.iter().map(|function| function.0));

@@ -14,17 +14,17 @@ const STACK_BYTES: usize = 1 << 20;
 /// Why a filter was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Excess {
-    #[error("it takes too many steps for one record; it may be endless")]
+    #[error("it takes too many steps for one record; check for an infinite loop")]
     Steps,
-    #[error("it builds too much data for one record")]
+    #[error("it uses too much memory for one record")]
     Memory,
-    #[error("it builds a value of more than {DEPTH} levels")]
+    #[error("it builds a value nested more than {DEPTH} levels deep")]
     Depth,
-    #[error("its calls are nested too deeply; it may be endless")]
+    #[error("its calls are nested too deeply; check for infinite recursion")]
     Stack,
     #[error("it was interrupted")]
     Interrupted,
-    #[error("it has met a fault in jaq; write it another way")]
+    #[error("internal error in jaq; try rewriting the filter")]
     Fault,
 }
 

@@ -97,7 +97,7 @@ fn compiled(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
         return Ok(regex);
     }
     if let Some(flag) = flags.chars().find(|flag| !"gnimslpx".contains(*flag)) {
-        return Err(Error::str(format_args!("a regular expression has no flag {flag}")));
+        return Err(Error::str(format_args!("unknown regular expression flag {flag}")));
     }
     meter::read(COMPILING);
     let mut builder = RegexBuilder::new(expression);

@@ -59,10 +59,10 @@ impl Tally {
 
     pub(super) fn notices(&self, name: &str) -> Vec<String> {
         let mut notices = Vec::new();
-        notices.extend(self.not_json.records().map(|records| format!("{name} left out values that are not JSON: {records}")));
-        notices.extend(self.failed.records().map(|records| format!("{name} failed on and left out {records}")));
+        notices.extend(self.not_json.records().map(|records| format!("{name} skipped values that are not JSON: {records}")));
+        notices.extend(self.failed.records().map(|records| format!("{name} failed on and skipped {records}")));
         notices.extend(self.mixed_types.records().map(|records| {
-            format!("{name} compared a string with a number in {records}; in jq every string is greater, so convert it, as with tonumber")
+            format!("{name} compared a string with a number in {records}; jq sorts strings after numbers, so convert it with tonumber")
         }));
         let Some(sample) = self.sample.as_ref().and_then(|text| json::read(text, None).ok()) else { return notices };
         for path in &self.unseen {

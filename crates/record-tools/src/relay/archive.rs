@@ -42,11 +42,11 @@ pub(super) struct Head {
 /// Why a file cannot be read to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Flaw {
-    #[error("is not a file of ottla copy")]
+    #[error("was not written by ottla copy")]
     Foreign,
-    #[error("has version {0} of the format, which needs a later release")]
+    #[error("uses format version {0}, which requires a newer release")]
     Later(u32),
-    #[error("is cut off after {0} bytes")]
+    #[error("is truncated after {0} bytes")]
     Cut(u64),
     #[error("is damaged after byte {0}")]
     Damaged(u64),
@@ -175,15 +175,17 @@ impl Archive {
             return Err(Failure::new(format!("{} is a folder", path.display())).advise("use --from-dir").into());
         }
         if !path.metadata().with_context(unreadable)?.is_file() {
-            return Err(Failure::new(format!("{} is not a file", path.display())).advise("it is read twice, so save it first").into());
+            return Err(Failure::new(format!("{} is not a file", path.display()))
+                .advise("the input is read twice, so save it to a file first")
+                .into());
         }
         let mut file = File::open(path).with_context(unreadable)?;
         let (scan, description) = Scan::of(&mut file).with_context(unreadable)?;
         let description = description.map_err(|flaw| {
             Failure::new(format!("{} {flaw}", path.display())).advise(match flaw {
-                Flaw::Foreign => "'ottla copy TOPIC --to-file FILE' writes one",
-                Flaw::Later(_) => "use the release that has written it",
-                Flaw::Cut(_) | Flaw::Damaged(_) => "nothing was changed; fetch or write it again",
+                Flaw::Foreign => "create one with 'ottla copy TOPIC --to-file FILE'",
+                Flaw::Later(_) => "use the release that wrote it",
+                Flaw::Cut(_) | Flaw::Damaged(_) => "nothing was changed; download or export it again",
             })
         })?;
         Ok((Archive { path: path.to_owned(), file, index: scan.index, done: 0 }, description))

@@ -42,7 +42,7 @@ impl FileSink {
         let partial_path = PathBuf::from(partial_path);
         for path in [path, &partial_path] {
             if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
-                return Err(Failure::new(format!("{} is not a plain file", path.display())).advise("choose another name").into());
+                return Err(Failure::new(format!("{} is not a regular file", path.display())).advise("choose another name").into());
             }
         }
         let directory = frames::directory_of(&partial_path);
@@ -157,7 +157,9 @@ impl FileSink {
     fn unwritable(&self, error: io::Error) -> anyhow::Error {
         let failure = Failure::new(format!("cannot write {}: {error}", self.partial_path.display()));
         match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => failure.advise("make room, and run this again to go on").into(),
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                failure.advise("free up disk space, and run this again to resume").into()
+            }
             _ => failure.into(),
         }
     }
@@ -186,7 +188,7 @@ impl FileSink {
         let trailer = serde_json::to_vec(&Description { partitions: self.partitions.values().copied().collect(), ..source.clone() })?;
         self.append(TRAILER, &trailer).and_then(|()| self.file()?.sync_all()).map_err(|error| self.unwritable(error))?;
         if !self.replaces && fs::symlink_metadata(&self.path).is_ok() {
-            let failure = Failure::new(format!("somebody has created {} during the copy", self.path.display()));
+            let failure = Failure::new(format!("another process created {} during the copy", self.path.display()));
             return Err(failure.advise("move it away, and run this again").into());
         }
         let named = fs::rename(&self.partial_path, &self.path).and_then(|()| frames::sync_name(&self.path));

@@ -94,7 +94,7 @@ pub(super) fn open_locked(path: &Path, creates: bool) -> anyhow::Result<Option<F
 }
 
 pub(super) fn is_running() -> Failure {
-    Failure::new("another process is making the same copy").advise("wait until it has ended")
+    Failure::new("another process is making the same copy").advise("wait for it to finish")
 }
 
 /// Returns the directory that contains a file.

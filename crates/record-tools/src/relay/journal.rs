@@ -141,7 +141,7 @@ impl Journal {
 
     /// Begins a journal. Each partition has its first offset in the source and its end in the target.
     pub fn create(path: &Path, notes: Notes, partitions: &[(i64, i64)]) -> anyhow::Result<Journal> {
-        let file = frames::open_locked(path, true)?.context("the journal has vanished")?;
+        let file = frames::open_locked(path, true)?.context("the journal is missing")?;
         let mut journal = Journal::read(path, file)?;
         if journal.length > 0 {
             return Err(frames::is_running().into());
@@ -180,7 +180,9 @@ impl Journal {
                 Found::Frame(NOTES, content) => {
                     self.notes = serde_json::from_slice(&content).map_err(|_| damaged())?;
                     if self.notes.version != VERSION {
-                        return Err(Failure::new(format!("a later release has written {path}")).advise("go on with that one").into());
+                        return Err(Failure::new(format!("{path} was written by a newer release"))
+                            .advise("use that release to resume")
+                            .into());
                     }
                 }
                 Found::Frame(STEPS, content) => {

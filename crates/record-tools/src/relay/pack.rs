@@ -98,7 +98,7 @@ impl Packed {
         if batch.len() > max_batch_bytes {
             let (offset, size) = (self.end() - 1, batch.len());
             let text = format!(
-                "the record at offset {offset} of partition {partition} needs {size} bytes, and the target takes {max_batch_bytes}"
+                "the record at offset {offset} of partition {partition} needs {size} bytes, but the target's limit is {max_batch_bytes}"
             );
             return Err(Failure::new(text).advise("raise the target's max.message.bytes, and run this again").into());
         }

@@ -33,7 +33,7 @@ pub struct Source {
 pub fn gap(partition: i32, offsets: &Range<i64>) -> Failure {
     let (first, last) = (offsets.start, offsets.end - 1);
     Failure::new(format!("the source no longer has offsets {first} to {last} of partition {partition}, which were not copied yet"))
-        .advise("add --allow-gaps to go on without them")
+        .advise("add --allow-gaps to continue without them")
 }
 
 impl Source {
@@ -102,7 +102,7 @@ impl Source {
         let (mut pieces, mut starts) = (Vec::new(), Vec::new());
         for data in topic.fetch(&wanted, IsolationLevel::ReadCommitted).await? {
             let partition = data.partition_index;
-            let unread = self.unread.get_mut(partition as usize).context("a broker has sent a partition that nobody asked for")?;
+            let unread = self.unread.get_mut(partition as usize).context("a broker returned a partition that was not requested")?;
             let piece = if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                 if starts.is_empty() {
                     starts = topic.list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted).await?;

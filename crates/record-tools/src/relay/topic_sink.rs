@@ -137,7 +137,7 @@ impl TopicSink {
     pub fn check_alone(&self) -> Result<(), Failure> {
         let Some(partition) = self.shared.filter(|_| !self.writing.appends) else { return Ok(()) };
         Err(Failure::new(format!("{} has records that this copy has not written", self.topic.partition(partition)))
-            .advise("add --append to go on after them"))
+            .advise("add --append to continue after them"))
     }
 
     pub(super) fn take_arrived(&mut self) -> (u64, u64) {
@@ -231,7 +231,7 @@ impl TopicSink {
     }
 
     fn replaced_times(&self, partition: i32) -> Failure {
-        Failure::new(format!("{} has replaced the times of records, because it got LogAppendTime", self.topic.partition(partition)))
+        Failure::new(format!("{} overwrote record timestamps, because it now uses LogAppendTime", self.topic.partition(partition)))
             .advise(START_AGAIN)
     }
 
@@ -323,7 +323,7 @@ impl TopicSink {
             let mut answers =
                 response.responses.into_iter().flat_map(|topic| topic.partition_responses).map(|it| (it.index, it)).collect_map();
             for (partition, header) in headers {
-                self.take_answer(answers.remove(&partition).context("a broker has left out a partition")?, &header)?;
+                self.take_answer(answers.remove(&partition).context("a broker's response is missing a partition")?, &header)?;
             }
         }
         Ok(())

@@ -87,7 +87,7 @@ impl Request {
         }
         let records = options.parsed::<i64>("num-records")?.or(options.parsed("messages")?).unwrap_or_default();
         if records <= 0 && !session.compat() {
-            return Err(Usage(format!("--num-records takes 1 or more, not {records}")).into());
+            return Err(Usage(format!("--num-records must be at least 1, not {records}")).into());
         }
         let timeout_ms = match options.value("timeout")? {
             Some("") | None => TIMEOUT_MS,
@@ -95,12 +95,12 @@ impl Request {
         };
         let interval_ms = options.parsed::<i64>("reporting-interval")?.unwrap_or(REPORTING_INTERVAL_MS);
         if interval_ms <= 0 {
-            let ours = format!("--reporting-interval takes 1 or more, not {interval_ms}");
+            let ours = format!("--reporting-interval must be at least 1, not {interval_ms}");
             return Err(options.mistake("Reporting interval must be greater than 0.", ours).into());
         }
         let consumers = options.parsed::<u32>("threads")?.unwrap_or(1);
         if !(1..=MAX_CONSUMERS).contains(&consumers) {
-            return Err(Usage(format!("--threads takes 1 to {MAX_CONSUMERS}, not {consumers}")).into());
+            return Err(Usage(format!("--threads must be between 1 and {MAX_CONSUMERS}, not {consumers}")).into());
         }
         let pattern = options.value("date-format")?.unwrap_or(DATE_FORMAT);
         let date_format = SimpleDateFormat::new(pattern).map_err(|error| Failure::new(format!("--date-format '{pattern}': {error}")))?;
@@ -193,6 +193,6 @@ mod tests {
         let refused = |line: &str| read(line).map(|_| ()).unwrap_err();
         assert_eq!(refused("--bootstrap-server h:1 --num-records 1"), "--topic is missing");
         assert_eq!(refused("--bootstrap-server h:1 --topic t"), "--num-records is missing");
-        assert_eq!(refused("--bootstrap-server h:1 --topic t --num-records 1 --threads 0"), "--threads takes 1 to 1000, not 0");
+        assert_eq!(refused("--bootstrap-server h:1 --topic t --num-records 1 --threads 0"), "--threads must be between 1 and 1000, not 0");
     }
 }

@@ -208,7 +208,7 @@ fn authorizer_of(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>, Au
 /// the commands.
 pub(crate) fn answer(bindings: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> Result<Value, Usage> {
     let AclBinding { pattern, entry: AccessControlEntry { principal, host, operation, .. } } = asked;
-    let principal = Principal::parse(&principal).ok_or_else(|| Usage::new("a principal is written as in User:alice"))?;
+    let principal = Principal::parse(&principal).ok_or_else(|| Usage::new("use the format User:alice"))?;
     let host = match host.as_str() {
         WILDCARD => host,
         text => host_text(text.parse().map_err(|_| Usage::new("the host is the client's IP address"))?),

@@ -56,7 +56,7 @@ fn is_usage_for_kafka(error: &anyhow::Error) -> bool {
 fn explained(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::SecurityDisabled => {
-            Failure::new(api.message()).with_code(api.code).advise("without one every client may do everything").into()
+            Failure::new(api.message()).with_code(api.code).advise("without one, all clients have full access").into()
         }
         _ => error,
     }
@@ -116,7 +116,7 @@ fn warn_of_types(session: &mut Session, entries: &Entries) {
             && kind != "User"
             && kind.eq_ignore_ascii_case("user")
         {
-            session.warn(format_args!("{principal} will match nobody: the type is written User, as in User:{name}"));
+            session.warn(format_args!("{principal} will not match any user: the type is case-sensitive, so use User:{name}"));
         }
     }
 }
@@ -250,7 +250,7 @@ async fn list(
         Format::Table => {
             let wanted = wanted();
             if wanted.is_empty() {
-                session.warn("there are no such ACLs");
+                session.warn("no matching ACLs");
             } else {
                 table(&wanted).print(session)?;
             }

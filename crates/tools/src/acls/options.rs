@@ -124,14 +124,14 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
         let is_all = options.values("operation").iter().all(|name| name.eq_ignore_ascii_case("all"));
         let narrows = |name: &&str| options.has(name) && !(*name == "operation" && is_all);
         if let Some(name) = ["operation", "allow-host", "deny-host", "producer", "consumer"].into_iter().find(narrows) {
-            let advice = "add --allow-principal or --deny-principal, or leave it out to remove every ACL of the resource";
+            let advice = "add --allow-principal or --deny-principal, or omit it to remove every ACL of the resource";
             return Err(Usage(format!("--{name} selects nothing without a principal; {advice}")));
         }
     }
     for (host, principal) in [("allow-host", "allow-principal"), ("deny-host", "deny-principal")] {
         // Kafka's tool ignores the host then, and changes the other side's entries for all hosts.
         if !session.compat() && options.has(host) && !options.has(principal) {
-            return Err(Usage(format!("--{host} has no effect without --{principal}; add that, or leave the host out")));
+            return Err(Usage(format!("--{host} has no effect without --{principal}; add that option, or remove the host")));
         }
     }
     options.only_with("host", &["explain"])?;

@@ -99,7 +99,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
     }
     options.only_with("override", &["config"])?;
     if options.stray().is_empty() {
-        return Err(Usage::new("DIR is missing: the directories (log.dirs) to look through").into());
+        return Err(Usage::new("DIR is missing: the directories (log.dirs) to check").into());
     }
     let directories: Vec<PathBuf> = options.stray().iter().map(PathBuf::from).collect();
     if let Some(missing) = directories.iter().find(|directory| !fs::is_dir(directory)) {
@@ -111,11 +111,11 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
     options.conflict("accept-loss", &["repair", "restore"])?;
     let changes = options.has("repair") || options.has("restore") || options.has("accept-loss");
     if let Some(option) = ["restore", "accept-loss"].into_iter().find(|option| nodes.len() > 1 && options.has(option)) {
-        return Err(Failure::new(format!("--{option} is for the directories of one node, and these are of several")).into());
+        return Err(Failure::new(format!("--{option} works on one node at a time, but these directories belong to several")).into());
     }
     if nodes.len() > 1 && options.has("repair") {
-        let failure = Failure::new("--repair is for the directories of one node, and these are of several");
-        return Err(failure.advise("repair one while the others run, so that it can fetch what the repair loses").into());
+        let failure = Failure::new("--repair works on one node at a time, but these directories belong to several");
+        return Err(failure.advise("repair one node while the others are running, so that it can fetch the truncated records").into());
     }
     let directories: Vec<PathBuf> = nodes.iter().flat_map(|node| node.directories.clone()).collect();
     let (mut locks, mut is_in_use) = (Vec::new(), false);
@@ -184,9 +184,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
 
 fn take_damage_out(session: &mut Session, options: &Options, name: &str, report: &Report) -> anyhow::Result<()> {
     let log = report.logs.iter().find(|log| log.topic_partition.to_string() == name);
-    let log = log.ok_or_else(|| Failure::new(format!("these directories have no log of {name}")).advise("name it as TOPIC-PARTITION"))?;
+    let log =
+        log.ok_or_else(|| Failure::new(format!("no log for {name} in these directories")).advise("use the format TOPIC-PARTITION"))?;
     if log.dir.ends_with(CLUSTER_METADATA_DIR) {
-        return Err(Failure::new("the metadata log cannot do without any record").advise("replace the node's metadata directory").into());
+        return Err(Failure::new("records cannot be dropped from the metadata log").advise("replace the node's metadata directory").into());
     }
     // A segment that has lost its last batches shows as a gap.
     uploads::spare(
@@ -195,12 +196,12 @@ fn take_damage_out(session: &mut Session, options: &Options, name: &str, report:
         log,
         log.gap.as_ref().filter(|_| !log.was_compacted).map_or(log.end_offset, |(gap, _)| gap.first_offset),
     )?;
-    let lost = accept_loss(log).with_context(|| format!("cannot take the damage out of {}", log.dir.display()))?;
+    let lost = accept_loss(log).with_context(|| format!("cannot remove the corrupt data from {}", log.dir.display()))?;
     for damage in &lost {
         session.warn(format_args!("{} {damage}; those bytes are now set aside", damage.path.display()));
     }
     if lost.is_empty() {
-        session.warn(format_args!("{name} has no damage with sound batches after it; nothing was changed"));
+        session.warn(format_args!("{name} has no corrupt data followed by valid batches; nothing was changed"));
     }
     Ok(())
 }

@@ -29,7 +29,7 @@ pub(super) fn tell_apart(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>> {
             let (cluster, first) = of_cluster.get_or_insert_with(|| (properties.cluster_id.clone(), directory.clone()));
             if *cluster != properties.cluster_id {
                 let (first, other) = (first.display(), directory.display());
-                let problem = format!("{first} is of the cluster {cluster}, but {other} of the cluster {}", properties.cluster_id);
+                let problem = format!("{first} belongs to cluster {cluster}, but {other} belongs to cluster {}", properties.cluster_id);
                 return Err(Failure::new(problem).into());
             }
             nodes.entry(properties.node_id).or_default().push(directory);

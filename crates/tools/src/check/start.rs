@@ -20,9 +20,10 @@ pub(crate) type CheckStart = fn(&str, &[&str]) -> StartCheck;
 pub(super) fn run(session: &mut Session, options: &Options, file: &str, check_start: Option<CheckStart>) -> anyhow::Result<Exit> {
     options.conflict("config", &["repair", "restore", "accept-loss"])?;
     if !options.stray().is_empty() {
-        return Err(Usage::new("--config takes the directories from its file; leave out DIR, or check it in a call of its own").into());
+        return Err(Usage::new("--config reads the directories from its file; remove DIR, or check it separately").into());
     }
-    let check_start = check_start.ok_or_else(|| Failure::new("this program has no node whose start it could check").advise("use ottla"))?;
+    let check_start = check_start
+        .ok_or_else(|| Failure::new("--config is not available, because this program does not include a broker").advise("use ottla"))?;
     let StartCheck { node_id, is_running, findings } = check_start(file, &options.values("override"));
     let problems = findings.iter().filter(|finding| finding.is_problem).count();
     if session.format() == Format::Json {

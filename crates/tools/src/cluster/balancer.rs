@@ -61,7 +61,7 @@ async fn set_paused(session: &mut Session, admin: &Admin, is_paused: bool) -> an
     loop {
         let status = balancer_status(admin).await?;
         match status["paused"].as_bool() {
-            None => session.warn(format_args!("{PAUSED}={is_paused} is stored, and counts once a balancer runs")),
+            None => session.warn(format_args!("{PAUSED}={is_paused} is stored, and takes effect when a balancer runs")),
             Some(shown) if shown == is_paused => {}
             Some(_) if Instant::now() < end => {
                 sleep(PAUSE).await;

@@ -99,14 +99,14 @@ fn check(
         }
         if let Some(hidden) = disks.held.get(&id).into_iter().flatten().find(|it| !topics.contains(it.topic.as_str())) {
             let failure = Failure::new(format!("broker {id} holds {hidden}, but the cluster does not list that topic"));
-            return Err(failure.advise("use a login that may describe all topics, or try again if the topic is being deleted"));
+            return Err(failure.advise("connect as a user who can describe all topics, or try again if the topic is being deleted"));
         }
     }
     let is_own = |it: &PartitionReassignment| it.adding_replicas.iter().chain(&it.removing_replicas).any(|id| request.ids.contains(id));
     match under_way.iter().find(|(_, it)| !is_own(it)) {
-        Some((partition, _)) => Err(Failure::new(format!("another move is under way, of {partition}")).advise(
-            "kafka-reassign-partitions --list shows all; wait for them, or stop them with its --cancel, after 'ottla cluster \
-                 balancer pause' if the balancer makes them",
+        Some((partition, _)) => Err(Failure::new(format!("{partition} is already being reassigned")).advise(
+            "see kafka-reassign-partitions --list; wait for the moves or --cancel them, after 'ottla cluster balancer pause' if the \
+             balancer started them",
         )),
         None => Ok(()),
     }
@@ -122,8 +122,8 @@ async fn check_login(admin: &Admin, id: i32) -> Result<(), Failure> {
     if !guard::may_lack_topics(admin).await {
         return Ok(());
     }
-    let failure = Failure::new(format!("broker {id} does not say what it holds, and this user may not describe all topics"));
-    Err(failure.advise("use a login that may, or start the broker; 'unregister' forgets one that you know to be empty"))
+    let failure = Failure::new(format!("broker {id} does not report its replicas, and this user has no permission to describe all topics"));
+    Err(failure.advise("connect as a user who does, or start the broker; if you know it is empty, use 'unregister'"))
 }
 
 /// Returns the brokers whose `cordoned.log.dirs` must change, and opens the added ones in `disks`.
@@ -141,7 +141,7 @@ async fn cordons(session: &mut Session, admin: &Admin, request: &Request, disks:
             }
             (Goal::Add, _) => {
                 if let Some(obstacle) = broker.state.obstacle() {
-                    let failure = Failure::new(format!("broker {id} {obstacle}, so it can take no replicas"));
+                    let failure = Failure::new(format!("broker {id} {obstacle}, so it cannot accept replicas"));
                     return Err(failure.advise("kafka-log-dirs --describe shows its directories").into());
                 }
             }

@@ -86,7 +86,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request)
         throttles = Throttles::of_rebalancing(admin, topics.iter().map(|it| it.name.as_str()).collect_set(), request.throttle).await?;
     }
     if guard::may_lack_topics(admin).await {
-        session.warn("this user may not describe all topics; the others are neither counted nor mended");
+        session.warn("no permission to describe all topics; hidden topics are not counted or repaired");
     }
     let survey = Survey::new(request, session.wait_limit());
     for (text, _) in request.excluded.iter().filter(|(_, pattern)| !topics.iter().any(|it| pattern.is_match(&it.name).unwrap_or(true))) {

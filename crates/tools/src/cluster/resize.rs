@@ -34,7 +34,7 @@ use crate::signals::Signals;
 /// the lists of throttled replicas below the limit for a config's value.
 const PARTITIONS_AT_ONCE: usize = 500;
 
-pub(super) const AGAIN: &str = "run this command again to go on";
+pub(super) const AGAIN: &str = "run this command again to resume";
 
 pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
     let mut plan = plan(session, admin, request).await?;
@@ -60,7 +60,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request)
             done = Box::pin(execute(session, admin, request, &mut plan)) => done.map(|()| None)?,
         };
         if let Some(exit) = interrupted {
-            session.warn(format_args!("interrupted; the moves that have begun go on and keep their throttle; {AGAIN}"));
+            session.warn(format_args!("interrupted; moves that have started continue and stay throttled; {AGAIN}"));
             return Ok(exit);
         }
     }
@@ -200,7 +200,7 @@ async fn finish(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow:
     let failed = results.values().filter(|result| result.as_ref().is_err_and(|error| !error.is(ErrorCode::ElectionNotNeeded))).count();
     if failed > 0 {
         let partitions = counted(failed, "partition");
-        session.warn(format_args!("the preferred leader of {partitions} could not be elected; kafka-leader-election tries it again"));
+        session.warn(format_args!("the preferred leader of {partitions} could not be elected; retry with kafka-leader-election"));
     }
     Ok(())
 }

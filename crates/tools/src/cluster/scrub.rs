@@ -24,7 +24,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
     let running: Vec<i32> = admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.id).collect();
     if let Some(id) = ids.iter().find(|id| !running.contains(id)) {
         return Err(Failure::new(format!("broker {id} is not running"))
-            .advise("'kafka-cluster list-endpoints' lists those that are")
+            .advise("run 'kafka-cluster list-endpoints' to see the running brokers")
             .into());
     }
     let mut before = BTreeMap::new();
@@ -39,7 +39,9 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
         }
     }
     if before.is_empty() {
-        return Err(Failure::new("no broker has a scrub").advise("'ottla check DIR' reads the directories of any broker").into());
+        return Err(Failure::new("no broker supports scrubbing")
+            .advise("use 'ottla check DIR' to check the directories of any broker")
+            .into());
     }
     let mut outcomes = Vec::new();
     for (id, before) in before {
@@ -50,7 +52,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
 }
 
 fn refused(id: i32) -> Failure {
-    Failure::new(format!("broker {id} refuses the scrub")).advise("give this user Alter on the cluster")
+    Failure::new(format!("broker {id} rejected the scrub")).advise("grant this user Alter on the cluster")
 }
 
 /// Returns `None` if the broker makes no reports.

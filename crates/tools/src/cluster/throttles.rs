@@ -111,8 +111,8 @@ impl Throttles {
         let lists = lists(admin, topics).await?;
         for ((topic, list), entries) in &lists {
             if rate.is_some() && entries.contains("*") && moves.iter().any(|it| it.partition.topic == *topic) {
-                let failure = Failure::new(format!("topic '{topic}' has a throttle of its own, {list}=*"));
-                return Err(failure.advise("delete that config, or leave out --throttle and set the rates with kafka-configs").into());
+                let failure = Failure::new(format!("topic '{topic}' already has a throttle, {list}=*"));
+                return Err(failure.advise("delete that config, or omit --throttle and set the rates with kafka-configs").into());
             }
         }
         let mut throttles = Throttles::of(OF_RESIZING, lists, rate);
@@ -156,7 +156,7 @@ impl Throttles {
             if self.own_values.get(&key).is_some_and(|values| values.contains(&value)) {
                 self.foreign_rates.remove(&key);
             } else if self.foreign_rates.insert(key) {
-                session.warn(format_args!("broker {id} has its own {}, which stays and counts instead of --throttle", side.rate));
+                session.warn(format_args!("broker {id} has its own {}, which overrides --throttle", side.rate));
             }
         }
         Ok(())
@@ -285,7 +285,7 @@ impl Throttles {
         for id in waiting.iter().map(|(id, _)| *id).filter(|id| self.told_down.insert(*id)) {
             // Only a broker itself takes a change of its configs.
             session.warn(down(id).advise(if leaving.contains(&id) {
-                "its throttled rate stays and limits nothing; if its id is used again, delete the rate with kafka-configs"
+                "its throttle rate remains but has no effect; if you reuse its id, delete the rate with kafka-configs"
             } else {
                 "run this command again when it is back, to remove its throttle"
             }));

@@ -16,14 +16,18 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: 
     require_controller_unregistration(admin).await?;
     let quorum = admin.describe_metadata_quorum().await?;
     if quorum.leader_id == id {
-        return Err(Failure::new(format!("controller {id} is the active one")).advise("remove its vote and stop it first").into());
+        return Err(Failure::new(format!("controller {id} is the active controller"))
+            .advise("remove it from the quorum and stop it first")
+            .into());
     }
     if quorum.voters.iter().any(|voter| voter.replica_id == id) {
         session.warn(format_args!("controller {id} stays a voter, and registers again whenever it runs"));
     }
     if dry_run {
         if !admin.cluster().is_of_controllers() {
-            session.warn(format_args!("brokers do not say whether controller {id} is registered; --bootstrap-controller checks that"));
+            session.warn(format_args!(
+                "cannot check through a broker whether controller {id} is registered; use --bootstrap-controller to check"
+            ));
         } else if admin.describe_cluster(false).await?.brokers.iter().all(|controller| controller.id != id) {
             return Err(Failure::new(format!("controller {id} is not registered")).into());
         }

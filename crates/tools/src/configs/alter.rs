@@ -125,7 +125,7 @@ async fn check_names(session: &mut Session, admin: &Admin, type_: EntityType, na
             let failure = failure.with_code(code);
             return Err(failure.advise(format!("did you mean '{near}'?")).into());
         }
-        session.warn(format_args!("{name} is not a config of Kafka's; did you mean '{near}'?"));
+        session.warn(format_args!("{name} is not a Kafka config; did you mean '{near}'?"));
         if !session.confirm(&format!("Set {name} all the same?"), false)? {
             return Err(Failure::new("nothing was changed").into());
         }

@@ -27,7 +27,7 @@ fn last_values(session: &mut Session, text: &str) -> anyhow::Result<BTreeMap<Str
     let mut configs = BTreeMap::new();
     for (name, value) in pairs::parse(text)? {
         if configs.insert(name.clone(), value.clone()).is_some_and(|earlier| earlier != value) && !session.quiet() {
-            session.warn(format_args!("{name} is given two values; the last one counts"));
+            session.warn(format_args!("{name} is set twice; using the last value"));
         }
     }
     Ok(configs)

@@ -81,7 +81,7 @@ fn missing(session: &mut Session, type_: EntityType, name: &str, known: &BTreeSe
             Failure::new(format!("{} '{name}' does not exist", type_.key()))
         }
         EntityType::Groups => Failure::new(format!("group '{name}' does not exist and has no configs")),
-        _ => Failure::new(format!("there are no client metrics configs of the name '{name}'")),
+        _ => Failure::new(format!("no client metrics subscription named '{name}'")),
     };
     Err(match suggest::closest(name, known.iter().map(String::as_str)) {
         Some(near) => failure.advise(format!("did you mean '{near}'?")),

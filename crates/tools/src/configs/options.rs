@@ -126,7 +126,7 @@ impl Request {
                 return Err(refusal(
                     session,
                     "At least one entity type must be specified",
-                    "say whose configs: --topic TOPIC, --broker ID, ...",
+                    "specify an entity: --topic TOPIC, --broker ID, ...",
                 ));
             }
             [_] | [EntityType::Users, EntityType::Clients] | [EntityType::Clients, EntityType::Users] => {}
@@ -240,7 +240,7 @@ fn check_names(session: &Session, options: &Options, types: &[EntityType], names
                 return Err(refusal(
                     session,
                     format!("The entity name for {type_} must be a valid integer broker id, but it is: {id}"),
-                    format!("'{id}' is not a broker's id, which is a number"),
+                    format!("invalid broker id '{id}': expected a number"),
                 ));
             }
         }
@@ -251,7 +251,7 @@ fn check_names(session: &Session, options: &Options, types: &[EntityType], names
                 return Err(refusal(
                     session,
                     format!("The entity name for {type_} must be a valid IP or resolvable host, but it is: {ip}"),
-                    format!("'{ip}' is neither an address nor a host that can be found"),
+                    format!("'{ip}' is not an IP address or a resolvable hostname"),
                 ));
             }
         }
@@ -314,7 +314,7 @@ fn check_alter(session: &mut Session, options: &Options, types: &[EntityType], n
     let mut flags = NAME_FLAGS.iter().map(|(flag, _)| *flag).chain(["entity-name"]);
     if let Some(flag) = flags.find(|flag| options.values(flag).iter().any(|name| name.trim().is_empty())) {
         let defaults = DEFAULTS_FLAGS.iter().find(|(_, type_)| *type_ == types[0]);
-        let hint = defaults.map(|(flag, _)| format!(" --{flag} means the defaults of all")).unwrap_or_default();
+        let hint = defaults.map(|(flag, _)| format!(" Use --{flag} to select the defaults")).unwrap_or_default();
         return Err(Usage(format!("the value of --{flag} is empty; is a variable unset?{hint}")).into());
     }
     if types.len() == names.len() || types.len() == 1 {

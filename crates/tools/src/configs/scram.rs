@@ -61,7 +61,7 @@ fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
     let (before, password) = match value.split_once("password=") {
         // Kafka takes all text after `password=` as the password. Hardly any user means that.
         Some((_, password)) if password.contains(",iterations=") => {
-            let failure = Failure::new(format!("{name}: what follows password= is all password"));
+            let failure = Failure::new(format!("{name}: everything after password= is part of the password"));
             return Err(failure.advise("write iterations=N before it, or keep the password in a --password-file"));
         }
         Some((before, password)) => (before, Some(password)),
@@ -76,7 +76,7 @@ fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
     };
     if iterations > mechanism.max_iterations() {
         return Err(Failure::new(format!("{iterations} iterations are too many for {name}"))
-            .advise(format!("the most are {}", mechanism.max_iterations())));
+            .advise(format!("the maximum is {}", mechanism.max_iterations())));
     }
     Ok(Credential { iterations, password })
 }
@@ -170,6 +170,9 @@ mod tests {
     fn iterations_that_would_become_part_of_the_password_are_refused() {
         let [kafkas, ours] = both("password=p,iterations=8192");
         assert_eq!(kafkas, Ok((4096, Some("p,iterations=8192".to_owned()))));
-        assert!(ours.unwrap_err().starts_with("SCRAM-SHA-256: what follows password= is all password; write iterations=N before it"));
+        assert!(
+            ours.unwrap_err()
+                .starts_with("SCRAM-SHA-256: everything after password= is part of the password; write iterations=N before it")
+        );
     }
 }

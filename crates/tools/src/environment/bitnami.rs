@@ -219,8 +219,8 @@ fn tls(variables: Variables<'_>, listeners: &[Listener], layers: &mut Layers<'_>
         secured.iter().find(|listener| is_asked_for && wants_certificate(listener) && !layers.has_any(listener, &trusted))
     {
         bail!(
-            "listener {} wants certificates from clients and has no truststore; mount certs/kafka.truststore.{ending}, set {TRUSTSTORE}, or \
-             set {CLIENT_AUTH}=none",
+            "listener {} requests client certificates but has no truststore; mount certs/kafka.truststore.{ending}, set \
+             {TRUSTSTORE}, or set {CLIENT_AUTH}=none",
             listener.name.to_uppercase()
         );
     }

@@ -62,7 +62,7 @@ pub(super) fn check_zookeeper(session: &mut Session, given: &Properties, is_form
         if let Some(sign) = replicas.or(id) {
             let (cause, remedy) = match has_zookeeper {
                 true => ("Kafka 4 has no ZooKeeper through which to find them", "KAFKA_ZOOKEEPER_CONNECT, and ask for one replica"),
-                false => ("nothing says where they are", "that setting"),
+                false => ("their addresses are not configured", "that setting"),
             };
             bail!(
                 "{sign} shows that this broker is one of several, and {cause}; set KAFKA_PROCESS_ROLES and KAFKA_CONTROLLER_QUORUM_VOTERS \
@@ -71,7 +71,7 @@ pub(super) fn check_zookeeper(session: &mut Session, given: &Properties, is_form
         }
     }
     if given.keys().any(|name| name.starts_with("zookeeper.")) {
-        session.warn("a node of Kafka 4 needs no ZooKeeper: KAFKA_ZOOKEEPER_CONNECT is ignored");
+        session.warn("Kafka 4 does not use ZooKeeper: KAFKA_ZOOKEEPER_CONNECT is ignored");
     }
     Ok(())
 }

@@ -77,7 +77,7 @@ fn options(command: Command) -> anyhow::Result<String> {
     let mut roff = Vec::new();
     // The ENVIRONMENT section has the variables.
     Man::new(command.mut_args(|arg| arg.hide_env(true))).render_options_section(&mut roff)?;
-    Ok(String::from_utf8(roff)?.replace("\n.SH OPTIONS\n", "\n").replace("\n.SH ", "\n.SS "))
+    Ok(String::from_utf8(roff)?.replace("\n.SH OPTIONS\n", "\n").replace("\n.SH ", "\n.SS ").replace(".br\n\n.br\n", ".sp\n"))
 }
 
 /// Links a tool and its short commands to each other.

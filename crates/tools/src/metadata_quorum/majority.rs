@@ -47,7 +47,7 @@ pub(super) async fn require(
     let (count, needed) = (voters.len(), voters.len() / 2 + 1);
     let text =
         format!("{change} would stop the quorum: it would need {needed} of {count} voters, and {noun} {ids} {verb} not follow the leader");
-    Err(Failure::new(text).advise(format!("start or remove {ids} first, or add --force to go on anyway")).into())
+    Err(Failure::new(text).advise(format!("start or remove {ids} first, or add --force to continue anyway")).into())
 }
 
 fn replicas(quorum: &QuorumInfo) -> impl Iterator<Item = &QuorumReplica> {

@@ -136,7 +136,7 @@ async fn check_addition(session: &mut Session, admin: &Admin, controller: &Contr
         }
         // The leader itself refuses a voter, and a controller that has never fetched.
         _ if !options.has("dry-run") => {}
-        _ if is_voter => return Err(Failure::new(format!("controller {id} is a voter already")).into()),
+        _ if is_voter => return Err(Failure::new(format!("controller {id} is already a voter")).into()),
         None => session.warn(format_args!("controller {id} does not follow the leader yet; start it before you add it")),
         Some(_) => {}
     }
@@ -147,7 +147,7 @@ async fn check_addition(session: &mut Session, admin: &Admin, controller: &Contr
 async fn dynamic_quorum(admin: &Admin) -> anyhow::Result<QuorumInfo> {
     let quorum = admin.describe_metadata_quorum().await?;
     if !quorum.voters.is_empty() && quorum.voters.iter().all(|voter| voter.replica_directory_id.is_zero()) {
-        let failure = Failure::new("the voters cannot change while controller.quorum.voters decides who they are");
+        let failure = Failure::new("cannot change the voters of a static quorum (controller.quorum.voters)");
         return Err(failure.advise("run 'kafka-features upgrade --feature kraft.version=1' first").into());
     }
     Ok(quorum)

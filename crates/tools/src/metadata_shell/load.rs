@@ -37,8 +37,8 @@ fn load_directory(session: &mut Session, loader: &mut MetadataLoader, dir: &Path
     let newest = paths.iter().filter_map(|path| Some((SnapshotId::from_file_name(&name(path))?, path))).max();
     let logs: Vec<&PathBuf> = paths.iter().filter(|path| name(path).ends_with(".log")).collect();
     if newest.is_none() && logs.is_empty() {
-        let failure = Failure::new(format!("{} holds no metadata of a cluster", dir.display()));
-        return Err(failure.advise("name a data directory (log.dirs) of a broker or controller").into());
+        let failure = Failure::new(format!("{} contains no cluster metadata", dir.display()));
+        return Err(failure.advise("specify a data directory (log.dirs) of a broker or controller").into());
     }
     let mut from = 0;
     // The snapshot at offset 0 holds no state, only what a new cluster would begin with.
@@ -72,7 +72,7 @@ fn load_file(session: &mut Session, loader: &mut MetadataLoader, path: &Path, fr
             let record = record.map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
             match MetadataRecord::from_value(record.value.clone().unwrap_or_default()) {
                 Ok((read, _)) => records.push(read),
-                Err(error) => session.warn(format_args!("cannot read the record at offset {}, which is left out: {error}", record.offset)),
+                Err(error) => session.warn(format_args!("skipping the unreadable record at offset {}: {error}", record.offset)),
             }
         }
         let (base_offset, epoch, timestamp_ms) =

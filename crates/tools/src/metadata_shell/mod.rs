@@ -47,7 +47,7 @@ fn command() -> Command {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if !options.has("snapshot") {
         return Err(options
-            .mistake("argument --snapshot/-s is required", "--snapshot is missing: name a snapshot or a data directory")
+            .mistake("argument --snapshot/-s is required", "--snapshot is missing: specify a snapshot or a data directory")
             .into());
     }
     let path = options.value("snapshot")?.unwrap_or_default();

@@ -36,7 +36,7 @@ impl Disks {
             let (state, room) = match answers.remove(&broker.id) {
                 None => (State::Down, None),
                 Some(Err(error)) => {
-                    session.warn(format_args!("the plan lacks the sizes and the free space of broker {}: {error}", broker.id));
+                    session.warn(format_args!("planning without the disk usage of broker {}: {error}", broker.id));
                     (State::Open, None)
                 }
                 Some(Ok(directories)) => {

@@ -67,7 +67,7 @@ pub(crate) async fn may_lack_topics(admin: &Admin) -> bool {
 /// another one cannot.
 pub(crate) fn too_few_brokers(partition: &TopicPartition, count: usize, usable: usize, obstacle: Option<String>) -> Failure {
     Failure {
-        message: format!("{partition} cannot have {count} replicas: there are {usable} brokers for it"),
+        message: format!("{partition} cannot have {count} replicas: not enough brokers ({usable} available)"),
         advice: obstacle,
         exception: None,
     }
@@ -88,7 +88,7 @@ pub(crate) fn check_listed(registered: &Registered, placements: &[Placement], ex
     for placement in placements.iter().filter(|it| it.isr.len() > 1) {
         if let Some(id) = placement.isr.iter().find(|id| !listed.contains(id) && !excused.contains(id)) {
             let failure = Failure::new(format!("broker {id} is in sync for {}, but has no address on this listener", placement.partition));
-            return Err(failure.advise("give --bootstrap-server a listener that all brokers have"));
+            return Err(failure.advise("point --bootstrap-server to a listener that all brokers have"));
         }
     }
     Ok(())
@@ -109,8 +109,8 @@ pub(crate) fn check_cancel(placement: &Placement, adding: &[i32]) -> Result<(), 
     if placement.isr.is_empty() || !placement.isr.iter().all(|id| adding.contains(id)) {
         return Ok(());
     }
-    let failure = Failure::new(format!("to cancel the move of {} would delete its last replica that is in sync", placement.partition));
-    Err(failure.advise("let the move end, or wait until one of the former replicas is in sync"))
+    let failure = Failure::new(format!("cancelling the move of {} would delete its last in-sync replica", placement.partition));
+    Err(failure.advise("let the move finish, or wait until one of the original replicas is in sync"))
 }
 
 /// Returns an error without advice if a broker holds replicas.

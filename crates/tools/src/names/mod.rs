@@ -53,7 +53,7 @@ pub(super) fn run(session: &mut Session, args: &[OsString], own: &[OwnCommand]) 
         }
         (["kinds"], ..) => print_kinds(session, own),
         ([kind, line], ..) => earlier::run(session, own, kind, line),
-        _ => Err(Usage::new("only the shells call 'complete'; 'ottla completion --help' says how to set them up").into()),
+        _ => Err(Usage::new("'complete' is internal to shell completion; see 'ottla completion --help' to set it up").into()),
     }
 }
 

@@ -50,7 +50,7 @@ const COUNT: Step = Step {
 };
 
 const GO_ON: &str = "\
-That was the tour. Its nodes have ended and removed their data. To go on:
+That was the tour. The nodes have stopped and their data is deleted. Next steps:
   ottla serve --nodes 3        run such a cluster on localhost:9092 to 9094
   export KAFKA_BOOTSTRAP_SERVERS=localhost:9092,localhost:9093,localhost:9094
                                let the commands above work with it";
@@ -58,7 +58,7 @@ That was the tour. Its nodes have ended and removed their data. To go on:
 pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
     let cluster = Broker::start(&["--nodes", &nodes.to_string()])?;
     let dir = cluster.data.clone();
-    writeln!(session.out, "A cluster of {nodes} nodes is ready, for the length of this tour. Tell the tools where:")?;
+    writeln!(session.out, "A temporary cluster of {nodes} nodes is ready. Point the tools at it:")?;
     show(session, &format!("$ export KAFKA_BOOTSTRAP_SERVERS={}", cluster.address))?;
     for step in [CREATE, DESCRIBE] {
         explain(session, step.about, &typed(&step))?;

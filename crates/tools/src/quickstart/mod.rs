@@ -60,7 +60,7 @@ const STEPS: &[Step] = &[
         input: "",
     },
     Step {
-        about: "Send 2 more while nobody reads:",
+        about: "Send 2 more while no consumer is running:",
         words: PRODUCE,
         input: "AA:AA301 LGA-ORD, 2 min early\nUA:UA1187 EWR-LAS, 1 min early\n",
     },
@@ -91,7 +91,7 @@ const STEPS: &[Step] = &[
 const OTHER_CLUSTERS: [&str; 3] = ["KAFKA_PROFILE", "KAFKA_SCHEMA_REGISTRY_URL", "KSQL_URL"];
 
 const CONSOLE: &str = "The web console shows the same topics, records and group. Open this link:";
-const ENDED: &str = "That was the tour. Its broker has ended and removed its data. To go on:";
+const ENDED: &str = "That was the tour. The broker has stopped and its data is deleted. Next steps:";
 const INSTALL: &str = "  cargo build && export PATH=\"$PWD/target/debug:$PATH\"
                             put ottla and Kafka's tools on your PATH";
 const GO_ON: &str = "  ottla serve --with all    run a broker on localhost:9092, where the commands
@@ -121,7 +121,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
     let shows_console = has_user(session);
     let mut broker = Broker::start(if shows_console { &["--with", "ui"] } else { &[] })?;
-    writeln!(session.out, "A broker is ready on {}, for the length of this tour.", broker.address)?;
+    writeln!(session.out, "A temporary broker is ready on {}.", broker.address)?;
     for step in STEPS {
         writeln!(session.out, "\n{}", wrapped(step.about))?;
         show(session, &typed(step))?;

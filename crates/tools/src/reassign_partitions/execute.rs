@@ -112,8 +112,8 @@ pub(super) async fn run(
         }
         let names = under_way.keys().take(5).map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let more = if under_way.len() > 5 { " and others" } else { "" };
-        let failure = Failure::new(format!("there are moves under way already, of {names}{more}"));
-        return Err(failure.advise("--list shows them; --additional starts this plan beside them, or changes their throttle").into());
+        let failure = Failure::new(format!("reassignments are already in progress for {names}{more}"));
+        return Err(failure.advise("use --list to see them, or --additional to start this plan anyway or change their throttle").into());
     }
     let registered = Registered::of(admin).await.map_err(java_exception::awaited)?;
     let running = registered.running();
@@ -204,10 +204,10 @@ fn half_done(session: &mut Session, started: &[String], failed: Vec<String>, exe
     } else {
         let started_names = started.join(",");
         session.warn(format_args!("{} partitions are being moved: {started_names}; {count} are not", started.len()));
-        session.warn("to go on, mend the plan and repeat it with --additional; to go back, use --cancel");
+        session.warn("fix the plan and run it again with --additional, or roll back with --cancel");
     }
     if execution.throttle >= 0 || execution.log_dirs_throttle >= 0 {
-        session.warn("the throttles are set; --verify takes them away when nothing moves any more");
+        session.warn("the throttles are set; run --verify after the moves finish to remove them");
     }
     exit
 }
@@ -228,7 +228,7 @@ async fn check(admin: &Admin, plan: &Plan, proposed: &Assignment, current: &Assi
         if let Some((partition, replicas)) = changed {
             let (old, new) = (current.get(partition).map_or(0, Vec::len), replicas.len());
             let failure = Failure::new(format!("the plan changes the replication factor of {partition} from {old} to {new}"));
-            return Err(failure.advise("leave out --disallow-replication-factor-change if it should").into());
+            return Err(failure.advise("remove --disallow-replication-factor-change to allow that").into());
         }
     }
     let brokers: BTreeSet<i32> = plan.log_dirs.keys().map(|replica| replica.broker_id).collect_set();
@@ -286,7 +286,7 @@ pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pend
             if session.compat() {
                 return Err(Terse::new(text, Vec::new()).into());
             }
-            let advice = "the moves between brokers go on; repeat the plan with --additional when --verify says that they are completed";
+            let advice = "the moves between brokers continue; run the plan again with --additional when --verify reports them complete";
             return Err(Failure::new(text).advise(advice).into());
         }
         tokio::time::sleep(PAUSE).await;

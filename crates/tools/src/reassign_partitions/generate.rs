@@ -116,7 +116,7 @@ impl Request {
         let registered = Registered::of(admin).await?;
         for id in &self.to {
             registered.check(*id).map_err(|failure| match registered.is_down(*id) {
-                true => failure.advise("start it, or leave it out of the list to move its replicas away"),
+                true => failure.advise("start it, or remove it from the list to move its replicas away"),
                 false => failure,
             })?;
         }

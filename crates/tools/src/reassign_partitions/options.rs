@@ -162,7 +162,7 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
         }
         let says_where = PLANNING[1..].iter().any(|flag| options.has(flag));
         if matches!(action, Action::Generate | Action::Execute) && !says_where {
-            return Err(Usage::new("where to move --topic is missing: --to-brokers, --remove-broker or --replication-factor"));
+            return Err(Usage::new("--topic needs a target: --to-brokers, --remove-broker or --replication-factor"));
         }
         if says_where && !options.has("topic") && !options.has("remove-broker") {
             return Err(Usage::new("--topic is missing; for all topics write --topic '.*'"));
@@ -174,7 +174,7 @@ pub(super) fn check(session: &Session, options: &Options) -> Result<Action, Usag
                     Action::Verify | Action::Cancel => "--topic",
                     _ => "--topic, --to-brokers, --remove-broker and --replication-factor",
                 };
-                return Err(Usage(format!("--{required} is missing; or say by flags what is meant: {instead}")));
+                return Err(Usage(format!("--{required} is missing; alternatively, use {instead}")));
             }
             options.require(required)?;
         }

@@ -149,7 +149,7 @@ pub(super) fn read_brokers(name: &str, text: &str, is_compat: bool) -> Result<Ve
         let part = if is_compat { part } else { part.trim() };
         part.parse::<i32>().map_err(|_| match is_compat {
             true => Failure::new(format!("For input string: \"{part}\"")),
-            false => Failure::new(format!("--{name} takes the ids of brokers with commas between them, not '{text}'")),
+            false => Failure::new(format!("--{name} takes comma-separated broker ids, not '{text}'")),
         })
     };
     let brokers: Vec<i32> = text.trim_end_matches(',').split(',').map(number).collect::<Result<_, _>>()?;

@@ -100,7 +100,7 @@ pub(super) async fn set_between_brokers(
         // A broker takes its configs only while it runs. The move away from a dead one must go on.
         let running = Registered::of(admin).await?.running();
         for id in brokers.difference(&running) {
-            session.warn(down(*id).advise("it gets no throttle"));
+            session.warn(down(*id).advise("it will not be throttled"));
         }
         brokers.retain(|id| running.contains(id));
     }

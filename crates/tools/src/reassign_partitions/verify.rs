@@ -168,7 +168,7 @@ async fn on_running_brokers(session: &mut Session, admin: &Admin, plan: &Plan) -
     if !log_dirs.is_empty() && !session.compat() {
         for id in Registered::of(admin).await?.down() {
             if log_dirs.keys().any(|replica| replica.broker_id == id) {
-                exit = session.report(&down(id).advise("the moves between its directories are left out").into());
+                exit = session.report(&down(id).advise("skipping the moves between its directories").into());
                 log_dirs.retain(|replica, _| replica.broker_id != id);
             }
         }

@@ -23,7 +23,7 @@ pub(super) async fn follow(session: &mut Session, admin: &Admin, plan: &Plan, ev
         exit = signals.next() => exit,
         done = until_done(session, admin, plan, every) => return done.map(|()| Exit::SUCCESS),
     };
-    session.warn("the moves go on; --verify --watch follows them again, --cancel stops them");
+    session.warn("the moves continue; use --verify --watch to follow them, or --cancel to stop them");
     Ok(exit)
 }
 

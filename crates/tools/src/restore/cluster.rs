@@ -22,8 +22,8 @@ use crate::storage::scram;
 use crate::time::utc_text;
 
 const OLD_AFTER_MS: i64 = 24 * 3_600_000;
-const OF_EARLIER_RELEASE: &str = "an earlier release has begun this restore, and has not kept the old retention settings; start the brokers \
-                                  with the old ones, or with log.retention.ms=-1";
+const OF_EARLIER_RELEASE: &str = "this restore was started by an older release, which did not save the retention settings; start the brokers with the original \
+     settings, or with log.retention.ms=-1";
 
 pub(super) async fn run(session: &mut Session, options: &Options, store: &Store, target: &Target) -> anyhow::Result<Exit> {
     let (is_dry, is_copy) = (options.has("dry-run"), options.has("read-only"));
@@ -106,7 +106,7 @@ fn added_topic(text: &str) -> Result<AddedTopic, Usage> {
 }
 
 fn cluster_id(options: &Options, target: &Target, found: &Found) -> Result<Uuid, Usage> {
-    const HOW: &str = "make one with 'ottla storage random-uuid', and give it on every node";
+    const HOW: &str = "generate one with 'ottla storage random-uuid', and use it on every node";
     let new = Uuid::random(&mut Random::from_entropy());
     match (options.value("cluster-id")?, found) {
         (Some(text), _) => text.parse().map_err(|_| Usage(format!("--cluster-id {text} is not an id; {HOW}"))),
@@ -134,16 +134,16 @@ async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -
             "the restore as {} has begun from the cluster {old}, with the brokers {brokers}{retention}",
             plan.cluster_id
         ));
-        return Err(failure.advise(format!("keep to that, or begin again with a new --cluster-id and --of-cluster {old}")).into());
+        return Err(failure.advise(format!("use the same settings, or start over with a new --cluster-id and --of-cluster {old}")).into());
     }
     if let Some(topic) = request.added_topics.iter().find(|topic| !plan.added_topics.contains(topic)) {
         let failure = Failure::new(format!("the restore as {} has begun without that --add-topic {}", plan.cluster_id, topic.id));
-        return Err(failure.advise(format!("keep to that, or begin again with a new --cluster-id and --of-cluster {old}")).into());
+        return Err(failure.advise(format!("use the same settings, or start over with a new --cluster-id and --of-cluster {old}")).into());
     }
     if let Some(node) = target.nodes.iter().find(|node| node.is_broker != plan.brokers.contains(&node.id)) {
         let role = if node.is_broker { "a broker" } else { "not a broker" };
         let failure = Failure::new(format!("node {} is {role}, but the brokers are {brokers}", node.id));
-        return Err(failure.advise("name the new cluster's brokers with --brokers").into());
+        return Err(failure.advise("specify the new cluster's brokers with --brokers").into());
     }
     Ok(())
 }

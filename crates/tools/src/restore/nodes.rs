@@ -43,7 +43,7 @@ impl Target {
         let Some(dirs) = data.or(property(["log.dirs", "log.dir"])).filter(|dirs| !dirs.is_empty()) else {
             return match options.has("dry-run") {
                 true => Ok(Target { nodes: Vec::new(), brokers, is_part: false, properties }),
-                false => Err(Usage::new("say what to restore: --data DIR, --config FILE with log.dirs, or --topic TOPIC").into()),
+                false => Err(Usage::new("specify what to restore: --data DIR, --config FILE with log.dirs, or --topic TOPIC").into()),
             };
         };
         if let Some(name) = OF_QUORUM.iter().chain(&["brokers"]).find(|name| options.has(name)) {
@@ -53,7 +53,7 @@ impl Target {
             Some(count) => local_cluster(Path::new(dirs), count)?,
             None => {
                 let id = property(["node.id", "broker.id"]).map_or(Some(1), |id| id.parse::<i32>().ok().filter(|id| *id >= 0));
-                let id = id.ok_or_else(|| Failure::new("node.id must be a number from 0 on"))?;
+                let id = id.ok_or_else(|| Failure::new("node.id must be a non-negative number"))?;
                 let log_dirs: Vec<PathBuf> = dirs.split(',').map(|dir| dir.trim().into()).collect();
                 let own = properties.get("metadata.log.dir").filter(|_| data.is_none());
                 let metadata_log_dir = own.map_or_else(|| log_dirs[0].clone(), |dir| dir.trim().into());

@@ -28,7 +28,7 @@ const METADATA_PATIENCE: Duration = Duration::from_secs(30);
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, store: &Store, name: &str) -> anyhow::Result<Exit> {
     if admin.list_topics().await?.iter().any(|topic| topic.name == name) {
         let advice = "if a client has created it again, stop that client, save its records with 'ottla copy' and delete it";
-        return Err(Failure::new(format!("the topic {name} exists, and a restore overwrites nothing")).advise(advice).into());
+        return Err(Failure::new(format!("topic {name} already exists, and a restore never overwrites a topic")).advise(advice).into());
     }
     let mut cluster = admin.describe_cluster(false).await?;
     let backup = Backup::load(store, cluster.cluster_id.as_deref().context("the cluster has no id")?).await?;
@@ -81,7 +81,7 @@ fn choose<'a>(backup: &'a Backup, name: &str, id: Option<&str>) -> Result<&'a De
         [] => {
             let newest: Vec<String> = kept().rev().take(5).map(described).collect();
             let others = if newest.is_empty() { String::new() } else { format!(", but {}", newest.join(", ")) };
-            let advice = "it lists a topic from some seconds after the deletion until remote.log.deleted.topic.retention.ms is over";
+            let advice = "a topic is listed from a few seconds after its deletion until remote.log.deleted.topic.retention.ms expires";
             Err(Failure::new(format!("the backup has no deleted topic {name}{others}")).advise(advice))
         }
         _ => {
@@ -111,7 +111,7 @@ async fn prepare(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan, new: &Ne
         for (&id, request) in &waiting {
             let request = AlterReplicaLogDirsRequest { unknown_tagged_fields: request.to_fields(), ..Default::default() };
             let Some(progress) = Progress::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) else {
-                let advice = "it takes the right to Alter the cluster, and brokers that all run ottla with backups";
+                let advice = "this requires Alter on the cluster, and all brokers must run ottla with backups enabled";
                 return Err(Failure::new(format!("broker {id} has refused to restore the topic")).advise(advice).into());
             };
             if let Some(reason) = progress.failure {
@@ -150,8 +150,8 @@ async fn commit_offsets(admin: &Admin, plan: &TopicPlan) -> Vec<String> {
             let lines: Vec<String> =
                 offsets.iter().map(|(name, old)| format!("{},{},{}", name.topic, name.partition, old.offset)).collect();
             failures.push(format!(
-                "the group {group} has not got its offsets ({error}); stop its members, and give kafka-consumer-groups --reset-offsets \
-                 --from-file these lines: {}",
+                "cannot restore the offsets of group {group} ({error}); stop its members, and pass these lines to \
+                 kafka-consumer-groups --reset-offsets --from-file: {}",
                 lines.join(" ")
             ));
         }

@@ -154,7 +154,7 @@ pub(super) async fn rules(registry: &Registry, subject: &str) -> anyhow::Result<
         config = registry.config(None, true).await?.unwrap_or_default();
     }
     let level = config["compatibilityLevel"].as_str().and_then(Level::from_name);
-    Ok((level.ok_or_else(|| Failure::new(format!("{} names no known level of compatibility for '{subject}'", registry.url())))?, policy))
+    Ok((level.ok_or_else(|| Failure::new(format!("{} returned no known compatibility level for '{subject}'", registry.url())))?, policy))
 }
 
 /// Holds a schema against the versions that the level names, the latest first.

@@ -93,7 +93,7 @@ pub(super) async fn consequences(registry: &Registry, subject: &str, version: Op
 /// because Kafka has no such tool to imitate.
 pub(super) fn confirm_destruction(session: &mut Session, options: &Options, question: &str) -> anyhow::Result<bool> {
     if session.compat() && !options.has("yes") {
-        return Err(Failure::new("not done without --yes").into());
+        return Err(Failure::new("confirmation required; add --yes").into());
     }
     session.confirm(question, true)
 }
@@ -101,9 +101,14 @@ pub(super) fn confirm_destruction(session: &mut Session, options: &Options, ques
 /// Returns the numbers of the versions to delete, at least one.
 async fn choose(registry: &Registry, subject: &str, version: Option<Version>, permanent: bool) -> anyhow::Result<Vec<i32>> {
     let chosen = match version {
-        Some(Version::Latest) if permanent => return Err(Usage::new("--permanent needs the number of the version").into()),
+        Some(Version::Latest) if permanent => return Err(Usage::new("--permanent needs a version number").into()),
         Some(version) => {
-            vec![fetch(registry, subject, version, permanent).await?.version.ok_or_else(|| Failure::new("the registry names no version"))?]
+            vec![
+                fetch(registry, subject, version, permanent)
+                    .await?
+                    .version
+                    .ok_or_else(|| Failure::new("the registry returned no version"))?,
+            ]
         }
         None => existing_numbers(registry, subject, permanent).await?,
     };

@@ -47,7 +47,7 @@ pub(super) async fn run(
         [path] => ("latest".to_owned(), path.to_owned()),
         _ => match registry::existing_numbers(registry, subject, options.has("deleted")).await?[..] {
             [.., old, new] => (old.to_string(), new.to_string()),
-            _ => return Err(Failure::new(format!("'{subject}' has only one version")).advise("name a file to compare it with").into()),
+            _ => return Err(Failure::new(format!("'{subject}' has only one version")).advise("specify a file to compare it with").into()),
         },
     };
     let (old, new) = (side(session, options, registry, subject, &old).await?, side(session, options, registry, subject, &new).await?);

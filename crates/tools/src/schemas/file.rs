@@ -21,7 +21,7 @@ pub(super) fn read(session: &mut Session, options: &Options, path: &str) -> anyh
     let stated = options.value("format")?.and_then(|name| SchemaType::from_name(&name.to_ascii_uppercase()));
     let file = SchemaFile::read(Path::new(path), stated).map_err(|error| InvalidFile(error.to_string()))?;
     if file.is_guessed && !session.quiet() {
-        session.warn(format_args!("{path} is taken for {}; --format names the format", file.schema_type()));
+        session.warn(format_args!("treating {path} as {}; use --format to override", file.schema_type()));
     }
     Ok(file)
 }
@@ -43,7 +43,7 @@ pub(super) async fn load(
     }
     // A registry refuses these names when it registers, but not when it checks.
     if is_reserved(subject) {
-        return Err(Usage(format!("'{}' cannot be the name of a subject", subject.escape_debug())).into());
+        return Err(Usage(format!("'{}' is not a valid subject name", subject.escape_debug())).into());
     }
     let mut wanted = options.values("reference").into_iter().map(reference).collect::<Result<Vec<_>, Usage>>()?;
     let file = read(session, options, path)?;
@@ -74,7 +74,7 @@ fn reference(text: &str) -> Result<(String, String, Version), Usage> {
 
 /// Protobuf allows a file with nothing but comments, which no registry can store.
 pub(super) fn check_not_empty(schema: &LocalSchema, path: &str) -> Result<(), InvalidFile> {
-    if schema.parsed.canonical().trim().is_empty() { Err(InvalidFile(format!("{path} has no schema in it"))) } else { Ok(()) }
+    if schema.parsed.canonical().trim().is_empty() { Err(InvalidFile(format!("{path} contains no schema"))) } else { Ok(()) }
 }
 
 /// Applies the rules for a new schema, which are stricter than those for a stored one.

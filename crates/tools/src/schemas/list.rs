@@ -22,7 +22,7 @@ type Row = (String, Version, bool);
 pub(super) async fn run(session: &mut Session, options: &Options, registry: &Registry, subject: Option<&str>) -> anyhow::Result<Exit> {
     let (deleted, prefix) = (options.has("deleted"), options.value("prefix")?);
     let rows: Vec<Row> = match subject {
-        Some(_) if prefix.is_some() => return Err(Usage::new("give a subject or --prefix, not both").into()),
+        Some(_) if prefix.is_some() => return Err(Usage::new("specify a subject or --prefix, not both").into()),
         Some(subject) => {
             let all = existing_numbers(registry, subject, deleted).await?;
             let live = if deleted { numbers(registry, subject, false).await? } else { all.clone() };

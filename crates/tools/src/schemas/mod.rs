@@ -46,7 +46,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if options.has("version") {
         // Users may take this flag for the version of a subject.
         if !options.stray().is_empty() {
-            return Err(Usage::new("a version follows its subject without --version, as in 'ottla schemas show orders-value 2'").into());
+            return Err(Usage::new("pass the version after the subject, without --version: 'ottla schemas show orders-value 2'").into());
         }
         return crate::version(session);
     }
@@ -73,7 +73,7 @@ fn online(session: &mut Session, options: &Options, action: &str, operands: &[&s
         if !(is_default && matches!(error.downcast_ref(), Some(SerdesError::Unavailable(_)))) {
             return error;
         }
-        Failure::new(error.to_string()).advise("name one with --schema-registry URL, or run 'ottla serve --with schema-registry'").into()
+        Failure::new(error.to_string()).advise("specify one with --schema-registry URL, or run 'ottla serve --with schema-registry'").into()
     })
 }
 

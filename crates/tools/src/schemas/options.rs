@@ -172,6 +172,6 @@ pub(super) fn version(word: &str) -> Result<Version, Usage> {
     match word.parse() {
         Ok(number @ 1..) => Ok(Version::Number(number)),
         _ if word == "latest" => Ok(Version::Latest),
-        _ => Err(Usage(format!("a version is a number from 1 or 'latest', not '{word}'"))),
+        _ => Err(Usage(format!("a version must be a positive number or 'latest', not '{word}'"))),
     }
 }

@@ -22,7 +22,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     let (schema, saved) = file::load(session, options, registry, subject, path).await?;
     saved.check_without_rules().map_err(|error| InvalidFile(error.to_string()))?;
     if has_metadata(&saved.others) {
-        session.warn(format_args!("the metadata in {path} is not registered; the REST API takes it"));
+        session.warn(format_args!("the metadata in {path} is not registered; use the REST API for that"));
     }
     let new = Named { name: path, schema: &*schema.parsed };
     let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
@@ -43,8 +43,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
             }
             match &assessment.verdict {
                 Verdict::Closed(mode) => {
-                    let failure = Failure::new(format!("'{subject}' is in the mode {mode}, and takes no new version"));
-                    return Err(failure.advise("'ottla schemas mode' changes that").into());
+                    let failure = Failure::new(format!("'{subject}' is in {mode} mode and does not accept new versions"));
+                    return Err(failure.advise("change it with 'ottla schemas mode'").into());
                 }
                 Verdict::Registered(_) => exists = true,
                 Verdict::Unconfirmed if is_dry => session.warn("the registry lacks imports, so only the local rules were applied"),

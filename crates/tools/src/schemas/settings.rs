@@ -72,13 +72,13 @@ pub(super) async fn mode(session: &mut Session, options: &Options, registry: &Re
 fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result<(), Usage> {
     options.conflict(setter, &["reset"])?;
     match subject {
-        Some(_) if options.has("global") => Err(Usage::new("give a subject or --global, not both")),
+        Some(_) if options.has("global") => Err(Usage::new("specify a subject or --global, not both")),
         Some(name) if normalize(name).is_empty() => {
-            Err(Usage(format!("'{name}' names no subject and no context; --global stands for the whole registry")))
+            Err(Usage(format!("'{name}' is not a subject or a context; use --global for the whole registry")))
         }
         // A registry drops the first context when it changes a setting, but not when it lists.
         Some(name) if context_of(name) == DEFAULT_CONTEXT && has_context(without_context(name)) => {
-            Err(Usage(format!("'{name}' names two contexts; leave out the first")))
+            Err(Usage(format!("'{name}' contains two contexts; remove the first")))
         }
         None if options.has("reset") => Err(Usage::new("--reset needs a SUBJECT")),
         None if options.has(setter) && !options.has("global") => {
@@ -93,8 +93,8 @@ async fn check_subject(options: &Options, registry: &Registry, subject: Option<&
     if let Some(name) = subject.filter(|_| options.has("level") || options.has("set"))
         && let Some(target) = registry.alias(name).await?
     {
-        let failure = Failure::new(format!("'{name}' is an alias of '{target}', and a setting of the alias does not apply to that"));
-        return Err(failure.advise("name the subject itself").into());
+        let failure = Failure::new(format!("'{name}' is an alias of '{target}', and settings on an alias do not apply to its target"));
+        return Err(failure.advise("use the target subject instead").into());
     }
     let Some(subject) = subject.filter(|subject| !has_settings && !options.has("allow-new") && !is_context(subject)) else { return Ok(()) };
     if numbers(registry, subject, true).await?.is_empty() {
@@ -115,8 +115,8 @@ async fn check_empty(registry: &Registry, scope: Option<&str>) -> anyhow::Result
     let is_meant = |subject: &str| scope.is_none_or(|scope| is_context(scope) || without_context(scope) == without_context(subject));
     let subjects = registry.subjects(prefix.as_deref(), true).await?;
     let Some(subject) = subjects.iter().find(|subject| is_meant(subject)) else { return Ok(()) };
-    let failure = Failure::new(format!("an import needs a place without schemas, but '{subject}' has live or soft deleted versions"));
-    Err(failure.advise("--force imports beside them").into())
+    let failure = Failure::new(format!("IMPORT mode requires that no schemas exist, but '{subject}' has live or soft deleted versions"));
+    Err(failure.advise("add --force to import anyway").into())
 }
 
 fn plain(value: &Value) -> String {

@@ -23,7 +23,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<Exit> {
     let deleted = options.has("deleted");
     let schema = match (options.value("id")?, subject) {
-        (Some(_), _) if version.is_some() => return Err(Usage::new("give a version or --id, not both").into()),
+        (Some(_), _) if version.is_some() => return Err(Usage::new("specify a version or --id, not both").into()),
         (Some(word), _) => {
             let id = word.parse().ok().map(SchemaId::Id).or_else(|| Guid::parse(word).map(SchemaId::Guid));
             let id = id.ok_or_else(|| Usage(format!("--id takes a number or a GUID, not '{word}'")))?;

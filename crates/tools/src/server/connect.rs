@@ -66,7 +66,7 @@ fn topics_command() -> Command {
 
 fn standalone(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if options.stray().is_empty() {
-        return Err(options.mistake("USAGE: [-daemon] connect-standalone.properties", "name the worker's properties file").into());
+        return Err(options.mistake("USAGE: [-daemon] connect-standalone.properties", "specify the worker's properties file").into());
     }
     let files = options.stray().iter().map(String::as_str);
     WORKER.start(session, STANDALONE.name, options, ["--mode", "standalone"].into_iter().chain(files).collect())
@@ -74,7 +74,7 @@ fn standalone(session: &mut Session, options: &Options) -> anyhow::Result<Exit> 
 
 fn distributed(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let [file, others @ ..] = options.stray() else {
-        return Err(options.mistake("USAGE: [-daemon] connect-distributed.properties", "name the worker's properties file").into());
+        return Err(options.mistake("USAGE: [-daemon] connect-distributed.properties", "specify the worker's properties file").into());
     };
     for other in others {
         session.warn(format_args!("{other} is ignored, as in Kafka; 'ottla connect apply' sends a connector to the cluster"));
@@ -84,7 +84,7 @@ fn distributed(session: &mut Session, options: &Options) -> anyhow::Result<Exit>
 
 fn mirror(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let [file] = options.stray() else {
-        return Err(options.mistake("USAGE: [-daemon] mm2.properties", "name one properties file").into());
+        return Err(options.mistake("USAGE: [-daemon] mm2.properties", "specify exactly one properties file").into());
     };
     let clusters = options.has("clusters").then_some("--clusters").into_iter().chain(options.values("clusters"));
     MIRROR.start(session, MIRROR_MAKER.name, options, [file.as_str()].into_iter().chain(clusters).collect())

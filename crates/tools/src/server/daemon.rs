@@ -67,7 +67,8 @@ impl Daemon {
         let dir = variable("LOG_DIR")
             .or_else(|| Some(variable("XDG_STATE_HOME")?.join("ottla")))
             .or_else(|| Some(variable("HOME")?.join(".local/state/ottla")));
-        let dir = dir.ok_or_else(|| Failure::new(format!("there is no folder for the {}'s output", self.noun)).advise("set LOG_DIR"))?;
+        let dir =
+            dir.ok_or_else(|| Failure::new(format!("cannot find a directory for the {}'s output", self.noun)).advise("set LOG_DIR"))?;
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         Ok(dir.join(self.output))
     }

@@ -16,8 +16,8 @@ pub(super) fn running(command: &str) -> anyhow::Result<Vec<(Pid, Mark)>> {
         return Ok(processes.filter_map(|entry| marked(&entry.ok()?, command)).collect());
     }
     listed_by_ps(command).ok_or_else(|| {
-        let failure = Failure::new("this system does not tell which processes run");
-        failure.advise("stop the broker by its process id, which it had when it was started").into()
+        let failure = Failure::new("cannot list processes on this system");
+        failure.advise("stop the broker by its process id instead").into()
     })
 }
 

@@ -34,7 +34,7 @@ fn start_command() -> Command {
 
 fn start(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let [file] = options.stray() else {
-        return Err(options.mistake("USAGE: [-daemon] schema-registry.properties", "name one properties file").into());
+        return Err(options.mistake("USAGE: [-daemon] schema-registry.properties", "specify exactly one properties file").into());
     };
     REGISTRY.start(session, START.name, options, vec![file])
 }

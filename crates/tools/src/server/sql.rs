@@ -90,7 +90,7 @@ fn start_command() -> Command {
 
 fn start(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let [file] = options.stray() else {
-        return Err(options.mistake("USAGE: [-daemon] ksql-server.properties", "name one properties file").into());
+        return Err(options.mistake("USAGE: [-daemon] ksql-server.properties", "specify exactly one properties file").into());
     };
     let queries = options.value("queries-file")?.into_iter().flat_map(|path| ["--queries-file", path]);
     SERVER.start(session, KSQL_START.name, options, ["server", file].into_iter().chain(queries).collect())

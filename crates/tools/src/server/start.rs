@@ -46,7 +46,7 @@ fn command() -> Command {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let Some((file, rest)) = options.stray().split_first() else {
-        return Err(options.mistake("USAGE: server.properties [--override property=value]*", "name the node's properties file").into());
+        return Err(options.mistake("USAGE: server.properties [--override property=value]*", "specify the node's properties file").into());
     };
     if !rest.is_empty() {
         let rest = rest.join(",");

@@ -88,8 +88,8 @@ fn wait_for_the_end(stopping: &[(Pid, Mark)], limit: Duration) -> anyhow::Result
     let began = Instant::now();
     while let Some((process, mark)) = running("serve")?.into_iter().find(|(process, _)| stopping.iter().any(|(it, _)| it == process)) {
         if began.elapsed() >= limit {
-            let failure = Failure::new(format!("node {} (process {}) has not ended yet", mark.node_id, process.as_raw_nonzero()));
-            return Err(failure.advise("its log says what it waits for").into());
+            let failure = Failure::new(format!("node {} (process {}) has not exited yet", mark.node_id, process.as_raw_nonzero()));
+            return Err(failure.advise("check its log for the cause").into());
         }
         std::thread::sleep(LOOK);
     }
@@ -104,7 +104,7 @@ pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> a
         print_json(session, &stopping.iter().map(|(process, _)| json!({"process": process.as_raw_nonzero()})).collect::<Vec<Value>>())?;
     }
     if stopping.is_empty() {
-        return Err(Failure::new(format!("no {noun} that {starter} has started is running")).into());
+        return Err(Failure::new(format!("no {noun} started by {starter} is running")).into());
     }
     for (process, _) in &stopping {
         match kill_process(*process, Signal::TERM) {
@@ -115,8 +115,8 @@ pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> a
     let began = Instant::now();
     while let Some((process, _)) = running(kind.command)?.into_iter().find(|it| stopping.contains(it)) {
         if began.elapsed() >= session.wait_limit().unwrap_or(SERVICE_PATIENCE) {
-            let failure = Failure::new(format!("the {noun} (process {}) has not ended yet", process.as_raw_nonzero()));
-            return Err(failure.advise("its log says what it waits for").into());
+            let failure = Failure::new(format!("the {noun} (process {}) has not exited yet", process.as_raw_nonzero()));
+            return Err(failure.advise("check its log for the cause").into());
         }
         std::thread::sleep(LOOK);
     }

@@ -141,7 +141,9 @@ fn rule(sentence: &mut Sentence, side: &str) -> Result<(), Usage> {
 /// Returns an error if the rule would have no effect on one of its resources.
 fn check_effect(sentence: &Sentence) -> Result<(), Usage> {
     if let Some(name) = sentence.values("topic").into_iter().find(|name| *name != "*" && topic_name::validate(name).is_err()) {
-        return Err(Usage(format!("no topic can have the name '{name}'; write 'topic NAME' for each, or a beginning and --prefixed")));
+        return Err(Usage(format!(
+            "'{name}' is not a valid topic name; repeat 'topic NAME' for each topic, or use a prefix with --prefixed"
+        )));
     }
     let is_left_out = |type_: &str| match type_ {
         "topic" | "transactional-id" => false,
@@ -151,7 +153,7 @@ fn check_effect(sentence: &Sentence) -> Result<(), Usage> {
     };
     let role = ROLES.into_iter().find(|(_, flag)| sentence.has(flag));
     match (role, RESOURCE_TYPES.into_iter().find(|type_| sentence.has(type_) && is_left_out(type_))) {
-        (Some((role, _)), Some(type_)) => Err(Usage(format!("'{role}' does not apply to a {type_}; give it a command of its own"))),
+        (Some((role, _)), Some(type_)) => Err(Usage(format!("'{role}' does not apply to a {type_}; use a separate command for it"))),
         _ => Ok(()),
     }
 }
@@ -161,7 +163,7 @@ fn principal(sentence: &mut Sentence, flag: &str) -> Result<(), Usage> {
     // The name in a certificate has commas too, as in `CN=alice,O=shop`.
     let name = user.strip_prefix("User:").unwrap_or(&user);
     if name != "*" && name.contains([',', '*']) && !name.contains('=') {
-        return Err(Usage(format!("'{user}' would be the name of one user; give each user a command, or write '*' for all")));
+        return Err(Usage(format!("'{user}' would be treated as one username; run the command once per user, or use '*' for all")));
     }
     sentence.add(flag, if user.contains(':') { user } else { format!("User:{user}") });
     Ok(())
@@ -179,7 +181,7 @@ fn resources(sentence: &mut Sentence) -> Result<(), Usage> {
                 Some(near) => format!("did you mean '{near}'?"),
                 None => format!("each name follows {}", listed(RESOURCE_TYPES.into_iter().filter(|type_| *type_ != "cluster"), "or")),
             };
-            return Err(Usage(format!("'{word}' is not a type of resource; {advice}")));
+            return Err(Usage(format!("'{word}' is not a resource type; {advice}")));
         };
         if type_ == "cluster" {
             sentence.set(type_);
@@ -188,14 +190,14 @@ fn resources(sentence: &mut Sentence) -> Result<(), Usage> {
         let name = sentence.operand(&format!("the name after '{word}'"))?;
         // An ACL for such a name would apply to nothing, and a denial would deny nothing.
         if let Some(beginning) = name.strip_suffix('*').filter(|beginning| !beginning.is_empty()) {
-            return Err(Usage(format!("'{name}' is not a pattern here; for all names that begin so, write '{beginning}' and --prefixed")));
+            return Err(Usage(format!("'{name}' is not a pattern here; to match a prefix, use '{beginning}' with --prefixed")));
         }
         sentence.add(type_, name);
     }
     if !sentence.take("prefixed").is_empty() {
         // The tool leaves the cluster out of such a call.
         if sentence.has_any(&["cluster", "idempotent"]) {
-            return Err(Usage::new("--prefixed does not apply to the cluster; give it a command of its own"));
+            return Err(Usage::new("--prefixed does not apply to the cluster; use a separate command for it"));
         }
         if RESOURCE_TYPES.into_iter().any(|type_| sentence.values(type_).contains(&"*")) {
             return Err(Usage::new("'*' means all names only without --prefixed"));

@@ -57,11 +57,11 @@ pub(super) const SET: Short = Short {
         let pairs = sentence.operands("CONFIG=VALUE")?;
         // The tool would print the word, which may be the end of a password.
         if pairs.iter().any(|pair| !pair.contains('=')) && pairs.iter().any(|pair| secret_text::secrets(pair).next().is_some()) {
-            return Err(Usage::new("a word is not CONFIG=VALUE; put a value with blanks in quotes"));
+            return Err(Usage::new("expected CONFIG=VALUE; quote values that contain spaces"));
         }
         for pair in pairs {
             if let Some(config) = config_in_value(&pair) {
-                return Err(Usage(format!("each config is one word; put a blank in place of the comma before {config}")));
+                return Err(Usage(format!("separate configs with spaces; replace the comma before {config}")));
             }
             sentence.add("add-config", bracketed(pair));
         }
@@ -96,7 +96,7 @@ fn entity_type(sentence: &mut Sentence) -> Result<Option<(&'static str, &'static
             _ if sentence.has_any(&flags) || sentence.has("entity-type") => Ok(None),
             (None, _) => Err(Usage(format!("TYPE is missing: {choices}"))),
             (_, Some(near)) => Err(Usage(format!("unknown type '{word}'; did you mean '{near}'?"))),
-            (_, None) => Err(Usage(format!("unknown type '{}'; begin with {choices}", secret_text::hide(word)))),
+            (_, None) => Err(Usage(format!("unknown type '{}'; expected {choices}", secret_text::hide(word)))),
         };
     };
     sentence.operand("TYPE")?;

@@ -24,7 +24,7 @@ impl Sentence {
 
     /// Returns the flags as `--name` and `--name=value`, or an error if an operand is left.
     pub(super) fn into_words(self) -> Result<Vec<String>, Usage> {
-        self.end("put a value with blanks in quotes")?;
+        self.end("quote values that contain spaces")?;
         let word = |(name, value): (String, Option<String>)| value.map_or_else(|| format!("--{name}"), |value| format!("--{name}={value}"));
         Ok(self.flags.into_iter().map(word).collect())
     }
@@ -98,11 +98,11 @@ impl Sentence {
         let Some(topic) = self.values("topic").into_iter().find(|topic| topic_name::validate(topic).is_err()) else { return Ok(()) };
         let advice = match for_patterns {
             _ if topic.contains(',') && topic.split(',').all(|part| topic_name::validate(part).is_ok()) => {
-                "put blanks between names".to_owned()
+                "separate names with spaces".to_owned()
             }
             Some(line) if topic.contains(['*', '+', '?', '|', '[', '\\']) => format!("for a pattern use '{line} REGEX'"),
             _ => "a name has up to 249 letters, digits, '.', '_' and '-'".to_owned(),
         };
-        Err(Usage(format!("'{}' cannot be the name of a topic; {advice}", crate::exit::excerpt(topic))))
+        Err(Usage(format!("'{}' is not a valid topic name; {advice}", crate::exit::excerpt(topic))))
     }
 }

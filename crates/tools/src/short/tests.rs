@@ -65,7 +65,7 @@ fn sentences_become_flags() {
 #[test]
 fn a_sentence_that_would_not_do_what_it_says_is_refused() {
     for (line, expected) in [
-        ("configs set client-metrics m metrics=a,interval.ms=1000", "each config is one word; put a blank"),
+        ("configs set client-metrics m metrics=a,interval.ms=1000", "separate configs with spaces; replace the comma"),
         ("configs set user u SCRAM-SHA-256=password=p,iterations=8192", "--user=u --add-config=SCRAM-SHA-256=[password=p,iterations=8192]"),
         ("topic consume t", "unknown command 'consume'; use 'ottla consume TOPIC'"),
         ("topics create t 3", "'3' would be another topic; write -p 3"),
@@ -73,10 +73,10 @@ fn a_sentence_that_would_not_do_what_it_says_is_refused() {
         ("consume t -f %s", "-f means --follow here"),
         ("topics list t", "unexpected argument 't'; to list only some topics use --topic"),
         ("groups reset g t --to-earliest", "unexpected argument 't'; name one group, each topic with -t"),
-        ("acls deny bob read topic a,b", "no topic can have the name 'a,b'"),
-        ("acls deny bob read topic *.dlq", "no topic can have the name '*.dlq'"),
+        ("acls deny bob read topic a,b", "'a,b' is not a valid topic name"),
+        ("acls deny bob read topic *.dlq", "'*.dlq' is not a valid topic name"),
         ("acls deny bob read topic * --prefixed", "'*' means all names only without --prefixed"),
-        ("acls deny alice,bob read topic t", "'alice,bob' would be the name of one user"),
+        ("acls deny alice,bob read topic t", "'alice,bob' would be treated as one username"),
         ("acls deny bob read topic t --host 10.0.0.0/33", "--host takes one IP address"),
         ("acls allow bob produce topic t group g", "'produce' does not apply to a group"),
         ("acls allow CN=a,O=b produce,consume topic * group g", "--allow-principal=User:CN=a,O=b --producer --consumer"),

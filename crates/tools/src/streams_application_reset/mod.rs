@@ -212,7 +212,7 @@ async fn stop_if_active(session: &mut Session, admin: &Admin, request: &Request)
     if !request.force {
         let ids: Vec<&str> = members.iter().map(|member| member.member_id.as_str()).collect();
         let text = format!("application '{group}' is running, with the members {}", ids.join(", "));
-        return Err(Failure::new(text).advise("stop it, or remove members that are gone with --force").into());
+        return Err(Failure::new(text).advise("stop it, or use --force to remove stale members").into());
     }
     if is_plain(session) {
         writeln!(session.out, "Force deleting all active members in the group: {group}")?;
@@ -267,7 +267,7 @@ async fn refuse_topics_of_others(admin: &Admin, application: &str, topics: &[Str
     for other in listed.groups.iter().map(|group| &group.group_id).filter(|id| id.len() > application.len()) {
         if let Some(topic) = topics.iter().find(|topic| is_internal_topic(topic, other)) {
             let failure = Failure::new(format!("topic '{topic}' may belong to application '{other}'"));
-            return Err(failure.advise("name the topics to delete with --internal-topics"));
+            return Err(failure.advise("specify the topics to delete with --internal-topics"));
         }
     }
     Ok(())
@@ -386,7 +386,7 @@ fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow:
         table.print(session)?;
     }
     if request.dry_run && !session.quiet() {
-        session.warn("this was a dry run; leave out --dry-run to do it");
+        session.warn("this was a dry run; remove --dry-run to apply it");
     }
     Ok(())
 }

@@ -57,7 +57,7 @@ pub(super) async fn new_offsets(
                     .into());
             }
             if let Some(foreign) = plan.keys().find(|partition| !partitions.contains(partition)) {
-                return Err(Failure::new(format!("the file has an offset for {foreign}, which --input-topics does not name")).into());
+                return Err(Failure::new(format!("the file has an offset for {foreign}, which is not in --input-topics")).into());
             }
             plan
         }

@@ -35,7 +35,7 @@ pub(super) fn internal_topics(session: &mut Session, group: &StreamsGroupDescrip
                 format!("The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'.");
             writeln!(session.out, "\nError: {text}")?;
         } else {
-            session.warn(format_args!("topic '{topic}' stays: its name does not say that '{id}' made it"));
+            session.warn(format_args!("keeping topic '{topic}': its name does not match the internal topics of '{id}'"));
         }
     }
     let mut internal: Vec<String> = internal.into_iter().map(str::to_owned).collect();

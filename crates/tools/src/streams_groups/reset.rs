@@ -195,5 +195,5 @@ async fn only_of_group(
         return Ok(BTreeSet::new());
     }
     let failure = Failure::new(format!("group '{group}' has no offsets for {}", foreign.join(", ")));
-    Err(failure.advise("--all-input-topics takes what it reads").into())
+    Err(failure.advise("use --all-input-topics to select the topics that it reads").into())
 }

@@ -293,7 +293,7 @@ async fn described(session: &Session, admin: &Admin, id: &str) -> anyhow::Result
         if !session.compat() && error.is(ErrorCode::TransactionalIdNotFound) {
             return Failure::new(format!("no transactional id '{id}'"))
                 .caused_by(&error)
-                .advise("'kafka-transactions list' shows those there are")
+                .advise("run 'kafka-transactions list' to see the existing ids")
                 .into();
         }
         let reason = match error.code() {
@@ -406,8 +406,8 @@ async fn abort(
                     states.iter().filter_map(|state| state.current_transaction_start_offset).map(|offset| offset.to_string()).collect();
                 return Err(match &open[..] {
                     _ if session.compat() => failure,
-                    [] => failure.advise("none is open there"),
-                    _ => failure.advise(format!("open ones start at {}", open.join(", "))),
+                    [] => failure.advise("the partition has no open transaction"),
+                    _ => failure.advise(format!("open transactions start at {}", open.join(", "))),
                 }
                 .into());
             };

@@ -71,5 +71,5 @@ fn only_who_may_alter_the_cluster_restores_a_topic() {
     assert!(create().contains("has stopped since it built its logs"));
     tiered.tool("kafka-acls --add --allow-principal User:* --cluster --operation Create --operation Describe --operation ClusterAction");
     assert!(create().contains("ClusterAuthorizationFailed"));
-    assert_refused(&try_restore(&tiered, &of_topic), "Alter the cluster");
+    assert_refused(&try_restore(&tiered, &of_topic), "Alter on the cluster");
 }

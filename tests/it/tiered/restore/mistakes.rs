@@ -31,7 +31,7 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
         (format!("--yes --data {elsewhere} --cluster-id {old_id}"), "was used before"),
         (format!("--yes --data {elsewhere} --of-cluster {id}"), old_id),
         (format!("--yes --data {elsewhere} --bootstrap-server 127.0.0.1:1"), "--topic"),
-        ("--yes".to_owned(), "say what to restore"),
+        ("--yes".to_owned(), "specify what to restore"),
     ] {
         assert_refused(&try_restore(&tiered, &options), reason);
     }

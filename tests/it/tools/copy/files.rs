@@ -38,7 +38,7 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
 
     refused(copy("other --to-file f"), "f is a copy of topic 't'; choose another name, or add --overwrite").await;
     fs::write(dir.path().join("notes"), "mine").and_then(|()| fs::write(dir.path().join("g.partial"), "mine")).unwrap();
-    refused(copy("t --to-file notes"), "exists and is not a file of ottla copy").await;
+    refused(copy("t --to-file notes"), "exists and was not written by ottla copy").await;
     for words in ["t --to-file g", "t --to-file g --overwrite"] {
         refused(copy(words), "g.partial is not an unfinished copy of this topic; move it away").await;
     }
@@ -52,14 +52,14 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
     for words in ["t --to-file missing/f --dry-run", "t --to-file missing/ --dry-run"] {
         refused(copy(words), "cannot write into missing").await;
     }
-    refused(copy("t --to-file /dev/null --overwrite"), "is not a plain file").await;
+    refused(copy("t --to-file /dev/null --overwrite"), "is not a regular file").await;
     assert!(fs::read(&path).unwrap() == second && fs::read(dir.path().join("notes")).unwrap() == b"mine");
     done(copy("t --to-file notes --overwrite")).await;
 
     let mut flipped = second.clone();
     flipped[first.len() + 100] ^= 1;
     for (bytes, cause) in
-        [(&second[..second.len() - 1], "is cut off"), (&flipped[..], "is damaged"), (&b"a,b\n"[..], "is not a file of ottla copy")]
+        [(&second[..second.len() - 1], "is truncated"), (&flipped[..], "is damaged"), (&b"a,b\n"[..], "was not written by ottla copy")]
     {
         fs::write(&path, bytes).unwrap();
         refused(copy("--from-file f new"), cause).await;

@@ -179,5 +179,5 @@ async fn an_older_journal_and_replaced_times_are_found_in_the_target() {
         assert!(began.elapsed() < Duration::from_secs(60), "the config does not arrive");
     }
     held.land();
-    refused(copy("source stamped --append"), "has replaced the times of records").await;
+    refused(copy("source stamped --append"), "overwrote record timestamps").await;
 }

@@ -96,7 +96,7 @@ impl Rounds {
                 Ok(pause) => pause,
                 Err(error) if is_lasting(&error) || failures == RETRIES || !self.has_set_rates => return Err(error),
                 Err(error) => {
-                    session.warn(format_args!("a round has failed, and is tried again: {}", one_line(&error)));
+                    session.warn(format_args!("a round failed and will be retried: {}", one_line(&error)));
                     failures += 1;
                     sleep(BUSY_PAUSE).await;
                     continue;
@@ -110,7 +110,9 @@ impl Rounds {
                 }
             } else if self.balancer.is_idle() && self.is_released {
                 if self.do_others_move && !self.throttles.is_empty() {
-                    session.warn("the throttled rates stay, because somebody else moves partitions; run this command again after that");
+                    session.warn(
+                        "keeping the throttle rates, because other reassignments are running; run this command again when they finish",
+                    );
                 }
                 return Ok(());
             }
@@ -126,7 +128,7 @@ impl Rounds {
             match self.round(session, admin).await {
                 Ok(pause) => {
                     if told.take().is_some() {
-                        session.warn("the rounds work again");
+                        session.warn("rebalancing has recovered");
                     }
                     sleep(pause).await;
                     if self.balancer.is_idle() {
@@ -138,7 +140,7 @@ impl Rounds {
                     let line = one_line(&error);
                     if told.as_ref() != Some(&line) {
                         self.progress.hide();
-                        session.warn(format_args!("a round has failed, and is tried again: {line}"));
+                        session.warn(format_args!("a round failed and will be retried: {line}"));
                     }
                     told = Some(line);
                     sleep(BUSY_PAUSE).await;
@@ -159,7 +161,7 @@ impl Rounds {
     pub(super) fn interrupted(&mut self, session: &mut Session, exit: Exit) -> Exit {
         self.progress.hide();
         if !self.balancer.is_idle() {
-            session.warn(format_args!("interrupted; the moves that have begun go on and keep their throttle; {AGAIN}"));
+            session.warn(format_args!("interrupted; moves that have started continue and stay throttled; {AGAIN}"));
         }
         exit
     }
@@ -273,8 +275,8 @@ impl Rounds {
                 Event::Hindered(it) => self.log(session, "unmended", show::json_of_hindrance(it), &show::with_advice(it, it.cause))?,
                 Event::Stalled { name, needs } => {
                     let text = format!(
-                        "the move of {name} has gained nothing for 10 minutes, while producers write {}/s to the partitions that share its \
-                         throttle; run this command again with a --throttle well above that, or else see 'ottla health'",
+                        "the move of {name} has made no progress for 10 minutes, while producers write {}/s to the partitions that \
+                         share its throttle; run this command again with a --throttle well above that, or check 'ottla health'",
                         HumanBytes(*needs)
                     );
                     let fields = json!({"topic": &*name.topic, "partition": name.partition, "bytesPerSecond": needs});
