@@ -1,6 +1,7 @@
 //! What ottla's other crates need from the client. It is not part of the API, and may change in any
 //! release.
 
+pub use crate::admin::group_offsets::offsets_of_groups;
 pub use crate::admin::streams_groups::{StreamsGroupDetails, streams_group_details};
 use crate::admin::{AclBinding, Admin};
 use crate::cluster::Cluster;
@@ -44,4 +45,8 @@ pub async fn matches_networks(admin: &Admin, acls: &[AclBinding]) -> Result<bool
     }
     let levels = admin.describe_features(None).await?.finalized;
     Ok(levels.get("metadata.version").is_some_and(|level| level.max >= FIRST_WITH_NETWORKS))
+}
+
+pub mod lag {
+    pub use crate::lag::*;
 }

@@ -55,6 +55,7 @@ mod group;
 mod guard;
 #[doc(hidden)]
 pub mod internal;
+mod lag;
 pub mod lost_brokers;
 pub mod metadata;
 pub mod nodes;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 
-use super::{Admin, Results, all_failed, authorized_operations, spread};
+use super::{Admin, Results, all_failed, authorized_operations, group_offsets, spread};
 use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
 use crate::committed::{OffsetAndMetadata, offset_commit_topics};
@@ -549,25 +549,13 @@ impl Admin {
                     code => code,
                 }
             };
-            let (response, version) = call.on_coordinator("listConsumerGroupOffsets", group, build, code).await?;
-            let mut results = BTreeMap::new();
-            let mut add = |topic: &str, partition: i32, offset: i64, epoch: i32, metadata: Option<String>, code: i16| {
-                let committed =
-                    OffsetAndMetadata { offset, leader_epoch: (epoch >= 0).then_some(epoch), metadata: metadata.unwrap_or_default() };
-                let outcome = ApiError::check(code, None).map(|()| (offset >= 0).then_some(committed));
-                results.insert(TopicPartition::new(topic, partition), outcome);
-            };
-            if version >= 8 {
-                for topic in response.groups.into_iter().flat_map(|group| group.topics) {
-                    for it in topic.partitions {
-                        add(&topic.name, it.partition_index, it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
-                    }
-                }
-            } else {
-                for topic in response.topics {
-                    for it in topic.partitions {
-                        add(&topic.name, it.partition_index, it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
-                    }
+            let (response, _) = call.on_coordinator("listConsumerGroupOffsets", group, build, code).await?;
+            // A response has groups from version 8 on, and topics before that.
+            let mut results = response.groups.into_iter().flat_map(group_offsets::offsets_in).collect_map();
+            for topic in response.topics {
+                for it in topic.partitions {
+                    let offset = group_offsets::committed(it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
+                    results.insert(TopicPartition::new(&topic.name, it.partition_index), offset);
                 }
             }
             Ok(results)

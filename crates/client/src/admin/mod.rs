@@ -18,6 +18,7 @@ mod configs;
 mod delegation_tokens;
 mod elections;
 mod features;
+pub(crate) mod group_offsets;
 mod groups;
 mod log_dirs;
 mod offsets;

@@ -1,6 +1,8 @@
 //! Finds the broker that coordinates a group or a transactional id, and caches it until a call
 //! finds that the coordinator has moved.
 
+use std::collections::HashMap;
+
 use super::{Cluster, CoordinatorKind};
 use crate::boxed::Boxed;
 use crate::error::{ApiError, ClientError};
@@ -62,10 +64,10 @@ impl Cluster {
             if connection.version_of::<FindCoordinatorRequest>()? >= MANY_KEYS_VERSION {
                 let coordinator_keys = keys.iter().map(|key| (*key).to_owned()).collect();
                 let request = FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() };
-                let mut found = connection.send(&request).await?.coordinators;
+                let found = connection.send(&request).await?.coordinators;
+                let found: HashMap<_, _> = found.into_iter().map(|found| (found.key.clone(), found)).collect();
                 let of_key = |key: &&str| {
-                    let index = found.iter().position(|found| found.key == **key).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-                    let found = found.swap_remove(index);
+                    let found = found.get(*key).cloned().ok_or(ErrorCode::CoordinatorNotAvailable)?;
                     ApiError::check(found.error_code, found.error_message)?;
                     Ok(self.remember_coordinator(kind, key, Broker { id: found.node_id, host: found.host, port: found.port, rack: None }))
                 };

@@ -125,6 +125,11 @@ impl Fetched {
         extent(&self.bytes).map_or(0, |(size, _)| size)
     }
 
+    /// Returns the producer id of the current batch, if it has one.
+    pub(crate) fn producer_id(&self) -> Option<i64> {
+        Some(BatchView::parse(&self.bytes[self.batch_at..]).ok()?.header().producer_id).filter(|id| *id >= 0)
+    }
+
     /// Returns what is wrong with the first batch.
     pub(super) fn first_error(&self) -> BatchError {
         let needed = self.bytes.len();
@@ -133,7 +138,7 @@ impl Fetched {
 
     /// Returns the consumer's position after the records that were read so far: the next offset,
     /// and the leader epoch of the last batch.
-    pub(super) fn position(&self) -> (i64, Option<i32>) {
+    pub(crate) fn position(&self) -> (i64, Option<i32>) {
         (self.next_offset, self.last_epoch)
     }
 

@@ -1,0 +1,89 @@
+//! Reads the committed offsets of many groups with one OffsetFetch request for each coordinator.
+
+use tokio::task::JoinSet;
+
+use super::{Admin, OffsetAndMetadata, Results, all_failed};
+use crate::boxed::SendBoxed;
+use crate::common::topic_partition::TopicPartition;
+use crate::conn::Connection;
+use crate::error::{ApiError, ClientError};
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::OffsetFetchRequest;
+use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use crate::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+
+/// This bounds the size of a response.
+const GROUPS_PER_REQUEST: usize = 500;
+/// The number of concurrent requests to brokers before Kafka 3.0, which take one group in each.
+const CONCURRENT_REQUESTS: usize = 64;
+
+pub(super) type GroupOffsets = Results<TopicPartition, Option<OffsetAndMetadata>>;
+
+/// Returns all committed offsets of each group. All requests share one timeout.
+#[inline(never)]
+pub fn offsets_of_groups<'a>(admin: &'a Admin, groups: &'a [String]) -> SendBoxed<'a, Results<String, GroupOffsets>> {
+    Box::pin(async move {
+        let (call, mut results) = (&admin.call(), Results::new());
+        for groups in groups.chunks(GROUPS_PER_REQUEST) {
+            results.extend(call.rounds("listConsumerGroupOffsets", groups.to_vec(), |pending| batched(call, pending)).await);
+        }
+        let mut unsupported = groups.to_vec();
+        unsupported.retain(|group| matches!(results.get(group), Some(Err(error)) if error.is_unsupported_version()));
+        for groups in unsupported.chunks(CONCURRENT_REQUESTS) {
+            let mut requests = JoinSet::new();
+            for group in groups {
+                let (call, group) = (call.clone(), group.clone());
+                requests.spawn(async move { (group.clone(), call.list_group_offsets(&group, None, false).await) });
+            }
+            results.extend(requests.join_all().await);
+        }
+        results
+    })
+}
+
+async fn batched(call: &Admin, groups: Vec<String>) -> Results<String, GroupOffsets> {
+    let (coordinators, mut results) = call.by_coordinator(&groups).await;
+    for (_, groups, response) in call.to_brokers(coordinators, request).await {
+        match response {
+            Ok((response, _)) => {
+                for group in response.groups {
+                    results.insert(group.group_id.clone(), ApiError::check(group.error_code, None).map(|()| offsets_in(group)));
+                }
+            }
+            Err(error) => results.extend(all_failed(groups, &error)),
+        }
+    }
+    results
+}
+
+fn request(connection: &Connection, groups: &[String]) -> Result<(OffsetFetchRequest, i16), ClientError> {
+    // Version 8 is the first with several groups, and version 9 the last with the names of topics.
+    let version = connection.version_up_to::<OffsetFetchRequest>(9)?;
+    if version < 8 {
+        return Err(ErrorCode::UnsupportedVersion.into());
+    }
+    let groups = groups.iter().map(|group| OffsetFetchRequestGroup { group_id: group.clone(), topics: None, ..Default::default() });
+    Ok((OffsetFetchRequest { groups: groups.collect(), ..Default::default() }, version))
+}
+
+pub(super) fn offsets_in(group: OffsetFetchResponseGroup) -> GroupOffsets {
+    let mut offsets = GroupOffsets::new();
+    for topic in group.topics {
+        for it in topic.partitions {
+            let offset = committed(it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
+            offsets.insert(TopicPartition::new(&topic.name, it.partition_index), offset);
+        }
+    }
+    offsets
+}
+
+/// Converts the fields of one partition in a response of any version.
+pub(super) fn committed(
+    offset: i64,
+    epoch: i32,
+    metadata: Option<String>,
+    error_code: i16,
+) -> Result<Option<OffsetAndMetadata>, ClientError> {
+    let committed = OffsetAndMetadata { offset, leader_epoch: (epoch >= 0).then_some(epoch), metadata: metadata.unwrap_or_default() };
+    ApiError::check(error_code, None).map(|()| (offset >= 0).then_some(committed))
+}

@@ -1,0 +1,73 @@
+//! Sends the Fetch requests of a scan: one to each leader, for any number of topics.
+
+use std::collections::BTreeMap;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use crate::admin::IsolationLevel;
+use crate::cluster::Cluster;
+use crate::common::topic_partition::{TopicPartition, by_topic};
+use crate::consumer::peek::fetch_existing;
+use crate::group::classic::BoxFuture;
+use crate::pool::Use;
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use crate::protocol::messages::fetch_response::FetchableTopicResponse;
+
+const MAX_RESPONSE_BYTES: i32 = 4 << 20;
+/// A broker responds at once unless the records are in tiered storage.
+const MAX_WAIT_MS: i32 = 500;
+
+/// Partitions to fetch, each with its topic.
+pub type PartitionFetches = Vec<(String, FetchPartition)>;
+
+/// The fetches that are in progress.
+pub type Fetches = JoinSet<Option<Vec<FetchableTopicResponse>>>;
+
+/// A client, or a broker, which reads the partitions that it leads from its own logs.
+pub trait Fetcher: Sync {
+    /// Makes one attempt, and returns what has arrived by the deadline. Topics have their names.
+    fn fetch(&self, wanted: PartitionFetches, isolation: IsolationLevel, deadline: Instant) -> BoxFuture<'_, Vec<FetchableTopicResponse>>;
+}
+
+pub fn fetch_request(wanted: PartitionFetches, isolation: IsolationLevel) -> FetchRequest {
+    FetchRequest {
+        max_wait_ms: MAX_WAIT_MS,
+        min_bytes: 1,
+        max_bytes: MAX_RESPONSE_BYTES,
+        isolation_level: isolation as i8,
+        topics: by_topic(wanted).into_iter().map(|(topic, partitions)| FetchTopic { topic, partitions, ..Default::default() }).collect(),
+        ..Default::default()
+    }
+}
+
+/// Returns the results of the fetches that succeed before the deadline.
+pub async fn join_until(mut fetches: Fetches, deadline: Instant) -> Vec<FetchableTopicResponse> {
+    let mut topics = Vec::new();
+    while let Ok(Some(fetched)) = timeout_at(deadline, fetches.join_next()).await {
+        topics.extend(fetched.ok().flatten().unwrap_or_default());
+    }
+    topics
+}
+
+impl Fetcher for Cluster {
+    fn fetch(&self, wanted: PartitionFetches, isolation: IsolationLevel, deadline: Instant) -> BoxFuture<'_, Vec<FetchableTopicResponse>> {
+        // The metadata is current, because the caller has just listed the offsets of these partitions.
+        let (metadata, mut by_leader) = (self.metadata(), BTreeMap::<i32, PartitionFetches>::new());
+        for (topic, fetch) in wanted {
+            if let Some((leader, _)) = metadata.leader(&TopicPartition::new(&topic, fetch.partition)) {
+                by_leader.entry(leader).or_default().push((topic, fetch));
+            }
+        }
+        let mut fetches = Fetches::new();
+        for (leader, wanted) in by_leader {
+            let (cluster, request) = (self.clone(), fetch_request(wanted, isolation));
+            fetches.spawn(async move {
+                let connection = cluster.connection(leader, Use::Fetch).await.ok()?;
+                Some(fetch_existing(&cluster, &connection, &request).await.ok()?.responses)
+            });
+        }
+        Box::pin(join_until(fetches, deadline))
+    }
+}
