@@ -109,11 +109,44 @@ groups:
           delta(kafka_consumergroup_lag_sum[10m]) > 0
           and delta(kafka_consumergroup_current_offset_sum[10m]) == 0
           and on (job, consumergroup) kafka_consumergroup_members > 0
+          unless kafka_consumergroup_blocked_partitions > 0
+          unless kafka_consumergroup_unread_records == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.consumergroup }} has members, but commits nothing of {{ $labels.topic }}."
           description: Read the log of its application.
+      # More than six commits an hour rule out resets, and checkpoints that are too rare for this rule.
+      - alert: KafkaGroupStopped
+        expr: >-
+          min_over_time(kafka_consumergroup_unread_records[10m]) > 0
+          and changes(kafka_consumergroup_current_offset_sum[10m]) == 0
+          and max_over_time(changes(kafka_consumergroup_current_offset_sum[1h])[1d:10m]) > 6
+          and on (job, consumergroup) kafka_consumergroup_members == 0
+          unless kafka_consumergroup_blocked_partitions > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} has stopped reading {{ $labels.topic }}."
+          description: Restart its application, or delete the group if it is no longer needed.
+      - alert: KafkaGroupBlocked
+        expr: >-
+          min_over_time(kafka_consumergroup_blocked_partitions[10m]) > 0
+          and changes(kafka_consumergroup_current_offset_sum[10m]) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} waits for an open transaction in {{ $labels.topic }}."
+          description: ottla lag --status names the transaction.
+      - alert: KafkaGroupLosesRecords
+        expr: >-
+          delta(kafka_consumergroup_deleted_unread_records[15m]) > 0
+          and kafka_consumergroup_unread_records offset 15m > 0
+          and changes(kafka_consumergroup_current_offset_sum[1d]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Records of {{ $labels.topic }} were deleted before group {{ $labels.consumergroup }} read them."
+          description: Raise the topic's retention, or add consumers.
       - alert: KafkaThreadsBusy
         expr: kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent < 0.2
         for: 15m

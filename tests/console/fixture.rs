@@ -7,7 +7,6 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::security::tls::ClientTls;
 use ottla::security::transport::TlsStream;
 use serde_json::{Value, json};
@@ -71,20 +70,7 @@ impl Process {
 
     /// Writes values in a transaction, which `commits` ends or leaves open.
     pub(crate) fn transaction(&self, id: &str, topic: &str, value: &str, commits: Option<bool>) {
-        block_on(async {
-            let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", self.broker()).flag("transactional.id", id);
-            let producer =
-                Producer::connect(&config.flag("transaction.timeout.ms", "900000").build().expect("valid")).await.expect("connected");
-            producer.init_transactions().await.expect("initialized");
-            producer.begin_transaction().expect("begun");
-            let record = ProducerRecord { topic, partition: Some(0), key: Some(b"k"), value: Some(value.as_bytes()), ..Default::default() };
-            producer.send(record).await.expect("sent").wait().await.expect("stored");
-            match commits {
-                Some(true) => producer.commit_transaction().await.expect("committed"),
-                Some(false) => producer.abort_transaction().await.expect("aborted"),
-                None => {}
-            }
-        });
+        block_on(test_support::records::write_transaction(&self.broker(), id, topic, value, commits));
     }
 }
 

@@ -202,6 +202,79 @@ tests:
               description: Read the log of its application.
   - interval: 1m
     input_series:
+      - {series: 'kafka_consumergroup_lag_sum{job="k",consumergroup="g",topic="t"}', values: 0+5x60}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="k",consumergroup="g",topic="t"}', values: 7x60}
+      - {series: 'kafka_consumergroup_members{job="k",consumergroup="g"}', values: 1x60}
+      - {series: 'kafka_consumergroup_lag_sum{job="blocked",consumergroup="g",topic="t"}', values: 0+5x60}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="blocked",consumergroup="g",topic="t"}', values: 7x60}
+      - {series: 'kafka_consumergroup_members{job="blocked",consumergroup="g"}', values: 1x60}
+      - {series: 'kafka_consumergroup_blocked_partitions{job="blocked",consumergroup="g",topic="t"}', values: 1x60}
+      - {series: 'kafka_consumergroup_lag_sum{job="aborted",consumergroup="g",topic="t"}', values: 0+5x60}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="aborted",consumergroup="g",topic="t"}', values: 7x60}
+      - {series: 'kafka_consumergroup_members{job="aborted",consumergroup="g"}', values: 1x60}
+      - {series: 'kafka_consumergroup_unread_records{job="aborted",consumergroup="g",topic="t"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaGroupStuck
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", consumergroup: "g", topic: "t"}
+            exp_annotations:
+              summary: Group g has members, but commits nothing of t.
+              description: Read the log of its application.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_consumergroup_unread_records{job="k",consumergroup="g",topic="t"}', values: 5x180}
+      - {series: 'kafka_consumergroup_members{job="k",consumergroup="g"}', values: 0x180}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="k",consumergroup="g",topic="t"}', values: 0+1x10 10x170}
+      - {series: 'kafka_consumergroup_unread_records{job="running",consumergroup="g",topic="t"}', values: 5x180}
+      - {series: 'kafka_consumergroup_members{job="running",consumergroup="g"}', values: 0x180}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="running",consumergroup="g",topic="t"}', values: 0+1x180}
+      - {series: 'kafka_consumergroup_unread_records{job="reset",consumergroup="g",topic="t"}', values: 5x180}
+      - {series: 'kafka_consumergroup_members{job="reset",consumergroup="g"}', values: 0x180}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="reset",consumergroup="g",topic="t"}', values: 9x10 0x170}
+    alert_rule_test:
+      - alertname: KafkaGroupStopped
+        eval_time: 3h
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", consumergroup: "g", topic: "t"}
+            exp_annotations:
+              summary: Group g has stopped reading t.
+              description: Restart its application, or delete the group if it is no longer needed.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_consumergroup_blocked_partitions{job="k",consumergroup="g",topic="t"}', values: 1x60}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="k",consumergroup="g",topic="t"}', values: 7x60}
+      - {series: 'kafka_consumergroup_blocked_partitions{job="checkpoints",consumergroup="g",topic="t"}', values: 1x60}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="checkpoints",consumergroup="g",topic="t"}', values: 0+9x60}
+    alert_rule_test:
+      - alertname: KafkaGroupBlocked
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", consumergroup: "g", topic: "t"}
+            exp_annotations:
+              summary: Group g waits for an open transaction in t.
+              description: ottla lag --status names the transaction.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_consumergroup_deleted_unread_records{job="k",consumergroup="g",topic="t"}', values: 0x25 90x35}
+      - {series: 'kafka_consumergroup_unread_records{job="k",consumergroup="g",topic="t"}', values: 500x60}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="k",consumergroup="g",topic="t"}', values: 0+1x60}
+      - {series: 'kafka_consumergroup_deleted_unread_records{job="marker",consumergroup="g",topic="t"}', values: 0x25 1x35}
+      - {series: 'kafka_consumergroup_unread_records{job="marker",consumergroup="g",topic="t"}', values: 0x60}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="marker",consumergroup="g",topic="t"}', values: 0 5x59}
+      - {series: 'kafka_consumergroup_deleted_unread_records{job="abandoned",consumergroup="g",topic="t"}', values: 0+9x60}
+      - {series: 'kafka_consumergroup_unread_records{job="abandoned",consumergroup="g",topic="t"}', values: 500x60}
+      - {series: 'kafka_consumergroup_current_offset_sum{job="abandoned",consumergroup="g",topic="t"}', values: 5x60}
+    alert_rule_test:
+      - alertname: KafkaGroupLosesRecords
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", consumergroup: "g", topic: "t"}
+            exp_annotations:
+              summary: Records of t were deleted before group g read them.
+              description: Raise the topic's retention, or add consumers.
+  - interval: 1m
+    input_series:
       - {series: 'kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent{job="k",instance="a"}', values: 0.1x60}
       - {series: 'kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent{job="quiet",instance="b"}', values: 0.6x60}
     alert_rule_test:

@@ -1,6 +1,7 @@
 //! Builds record batches, and reads the records of a fetch response.
 
 use bytes::Bytes;
+use ottla_client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, Batches};
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
@@ -36,4 +37,19 @@ pub fn values(data: &PartitionData) -> Vec<(i64, String)> {
         }
     }
     all
+}
+
+/// Writes one record to partition 0 in a transaction, which stays open if `commits` is `None`.
+pub async fn write_transaction(servers: &str, id: &str, topic: &str, value: &str, commits: Option<bool>) {
+    let config = ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", servers).flag("transactional.id", id);
+    let producer = Producer::connect(&config.flag("transaction.timeout.ms", "900000").build().expect("valid")).await.expect("connected");
+    producer.init_transactions().await.expect("initialized");
+    producer.begin_transaction().expect("begun");
+    let record = ProducerRecord { topic, partition: Some(0), key: Some(b"k"), value: Some(value.as_bytes()), ..Default::default() };
+    producer.send(record).await.expect("sent").wait().await.expect("stored");
+    match commits {
+        Some(true) => producer.commit_transaction().await.expect("committed"),
+        Some(false) => producer.abort_transaction().await.expect("aborted"),
+        None => {}
+    }
 }

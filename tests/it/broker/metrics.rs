@@ -9,7 +9,7 @@ use ottla::protocol::messages::offset_commit_request::{OffsetCommitRequestPartit
 use ottla::protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
 use test_support::broker::{Broker, command};
 use test_support::connection::Connection;
-use test_support::records::{batch, values};
+use test_support::records::{batch, values, write_transaction};
 use test_support::wait::{TIMEOUT, wait_until};
 
 use super::exposition::Page;
@@ -162,6 +162,30 @@ fn commit(client: &mut Connection, group: &str, topic: &str, offset: i64) {
         assert!(started.elapsed() < TIMEOUT, "no coordinator: error {error_code}");
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+#[tokio::test]
+async fn group_metrics_tell_records_from_markers_deletions_and_open_transactions() {
+    let (broker, address) = start();
+    let (mut client, servers) = (broker.connect(), broker.address.to_string());
+    client.create_topic("t", 1);
+    assert_eq!(client.produce("t", 0, batch(&["a", "b", "c"]), 1).error_code, 0);
+    write_transaction(&servers, "aborted", "t", "x", Some(false)).await;
+    commit(&mut client, "done", "t", 3);
+    commit(&mut client, "late", "t", 0);
+    let figures = |group: &str| {
+        let page = Page::parse(&http(&address, "GET /metrics", None).1, false);
+        let value = |name| page.value(&format!("kafka_consumergroup_{name}{{consumergroup=\"{group}\",topic=\"t\"}}"));
+        ["lag_sum", "unread_records", "deleted_unread_records", "blocked_partitions"].map(value)
+    };
+    wait_until("only an aborted record and its marker remain", || figures("done") == [2.0, 0.0, 0.0, 0.0]);
+    write_transaction(&servers, "open", "t", "x", None).await;
+    wait_until("the transaction blocks the group", || figures("done") == [3.0, 1.0, 0.0, 1.0]);
+    test_support::programs::tool(
+        "kafka-delete-records",
+        &["--bootstrap-server", &servers, "--topic", "t", "--before-offset", "2", "--yes"],
+    );
+    assert_eq!(figures("late"), [6.0, 4.0, 2.0, 0.0]);
 }
 
 #[test]

@@ -37,11 +37,13 @@ mod scrape;
 pub(crate) mod telemetry;
 mod topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 pub(crate) use elections::Elections;
+use ottla_client::TopicPartition;
+use ottla_client::internal::lag::Position;
 use recent::Recent;
 pub(crate) use requests::RequestMetrics;
 pub(crate) use topics::TopicMetrics;
@@ -53,7 +55,18 @@ pub(crate) struct Metrics {
     pub(crate) topics: TopicMetrics,
     elections: Arc<Elections>,
     recent: Mutex<Recent>,
+    next_records: tokio::sync::Mutex<NextRecordCache>,
     connections: Mutex<BTreeMap<Arc<str>, Arc<ListenerMetrics>>>,
+}
+
+/// What the last scrape has found out about the unread records of groups.
+#[derive(Debug, Default)]
+struct NextRecordCache {
+    /// By partition and committed offset.
+    positions: BTreeMap<(TopicPartition, Option<i64>), Position>,
+    /// The topics that other leaders do not let this broker read.
+    denied: BTreeSet<String>,
+    denied_since: Option<tokio::time::Instant>,
 }
 
 /// Counts the connections of one listener.

@@ -3,8 +3,9 @@
 mod access;
 mod authentication;
 mod cluster;
-mod ends;
 mod groups;
+mod log_offsets;
+mod next_records;
 mod node;
 mod partitions;
 mod replication;

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_client::TopicPartition;
+use ottla_client::internal::lag::Position;
 use ottla_service::exposition::{Exposition, Labels};
 
-use super::ends;
+use super::{log_offsets, next_records};
 use crate::broker::context::Broker;
 use crate::broker::coordinators::group::GroupSize;
 use crate::common::topic_name;
@@ -26,6 +28,9 @@ const GROUPS_BY_STATE: [(GroupType, &str, &[&str]); 4] = [
     (GroupType::Share, "Share groups, by state.", &["Empty", "Stable"]),
     (GroupType::Streams, "Streams groups, by state.", &["Empty", "NotReady", "Assigning", "Reconciling", "Stable"]),
 ];
+
+/// The positions of each group in each topic.
+type Readers<'a> = BTreeMap<(&'a str, &'a str), Vec<(TopicPartition, Position)>>;
 
 /// `per_partition` says whether single partitions have series.
 pub(super) async fn groups(out: &mut Exposition, broker: &Broker, per_partition: bool) {
@@ -67,9 +72,14 @@ async fn offsets(out: &mut Exposition, broker: &Broker, per_partition: bool) {
         .filter(|_| per_partition)
         .map(|it| Labels::new([("consumergroup", it.group_id.as_str()), ("topic", &it.topic), ("partition", &it.partition.to_string())]))
         .collect();
-    let ends = ends::high_watermarks(broker, &offsets.iter().map(|it| (it.topic.as_str(), it.partition)).collect()).await;
-    let lags: Vec<Option<i64>> =
-        offsets.iter().map(|it| Some(ends.get(&(it.topic.as_str(), it.partition))?.saturating_sub(it.offset).max(0))).collect();
+    let logs = log_offsets::of(broker, &offsets.iter().map(|it| (it.topic.as_str(), it.partition)).collect()).await;
+    let (mut readers, mut lags) = (Readers::new(), Vec::new());
+    for it in &offsets {
+        let log = logs.get(&(it.topic.as_str(), it.partition)).copied().unwrap_or_default();
+        let position = Position { committed: Some(it.offset), log, ..Position::default() };
+        readers.entry((&it.group_id, &it.topic)).or_default().push((TopicPartition::new(&it.topic, it.partition), position));
+        lags.push(offset_lag(&position));
+    }
     out.gauge(
         "kafka_consumergroup_current_offset",
         "The offset that a group has committed.",
@@ -80,24 +90,37 @@ async fn offsets(out: &mut Exposition, broker: &Broker, per_partition: bool) {
         "Records that a group has not read yet.",
         labels.iter().zip(&lags).filter_map(|(labels, lag)| Some((labels, (*lag)? as f64))),
     );
-    // A sum with an unknown part is left out, because it would look as if the group had caught up.
-    let mut sums: BTreeMap<(&str, &str), (i64, Option<i64>)> = BTreeMap::new();
-    for (it, lag) in offsets.iter().zip(&lags) {
-        let (offset, total_lag) = sums.entry((&it.group_id, &it.topic)).or_insert((0, Some(0)));
-        *offset = offset.saturating_add(it.offset);
-        *total_lag = total_lag.zip(*lag).map(|(total, lag)| total.saturating_add(lag));
-    }
-    let by_topic: Vec<(Labels, (i64, Option<i64>))> =
-        sums.into_iter().map(|((group, topic), sums)| (Labels::new([("consumergroup", group), ("topic", topic)]), sums)).collect();
-    out.gauge(
-        "kafka_consumergroup_current_offset_sum",
-        "The offsets that a group has committed, added up over the partitions of a topic.",
-        by_topic.iter().map(|(labels, (offset, _))| (labels, *offset as f64)),
+    next_records::look_up(broker, readers.values_mut().collect()).await;
+    by_topic(out, &readers, broker.clock.now_ms());
+}
+
+fn offset_lag(position: &Position) -> Option<i64> {
+    Some(position.offset_lag()?.max(0))
+}
+
+fn by_topic(out: &mut Exposition, readers: &Readers<'_>, now_ms: i64) {
+    let labels: Vec<Labels> = readers.keys().map(|&(group, topic)| Labels::new([("consumergroup", group), ("topic", topic)])).collect();
+    let mut sum = |name: &str, help: &str, figure: fn(&Position) -> Option<i64>| {
+        // A sum with an unknown part is left out, because it would look as if the group had caught up.
+        let sums = readers.values().map(|positions| positions.iter().map(|(_, it)| Some(figure(it)? as f64)).sum::<Option<f64>>());
+        out.gauge(&format!("kafka_consumergroup_{name}"), help, labels.iter().zip(sums).filter_map(|(labels, sum)| Some((labels, sum?))));
+    };
+    sum("current_offset_sum", "The offsets that a group has committed, added up over the partitions of a topic.", |it| it.committed);
+    sum("lag_sum", "Records of a topic that a group has not read yet.", offset_lag);
+    sum(
+        "unread_records",
+        "The lag without deleted records. It is 0 if only transaction markers and aborted records remain.",
+        Position::unread,
     );
+    sum("deleted_unread_records", "Offsets that were deleted before the group had read them.", |it| it.log.start.map(|_| it.deleted()));
+    sum("blocked_partitions", "Partitions in which the group waits for an open transaction.", |it| {
+        it.log.stable.map(|_| it.is_blocked().into())
+    });
+    let ages = readers.values().map(|positions| Position::max_lag_ms(positions.iter().map(|(_, it)| it), now_ms));
     out.gauge(
-        "kafka_consumergroup_lag_sum",
-        "Records of a topic that a group has not read yet.",
-        by_topic.iter().filter_map(|(labels, (_, lag))| Some((labels, (*lag)? as f64))),
+        "kafka_consumergroup_lag_seconds",
+        "The age of the oldest record that a group has not read yet.",
+        labels.iter().zip(ages).filter_map(|(labels, ms)| Some((labels, ms? as f64 / 1000.0))),
     );
 }
 
