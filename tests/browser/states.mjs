@@ -128,7 +128,9 @@ export const stateSteps = {
     const partitions = [{ topic: 'payments', partition: 0, start: LARGEST, heldBack: LARGEST }];
     await edited('transactions', () => ({ rows: [{ id: null, producerId: LARGEST, state: 'Ongoing', ageMs: 9e6, timeoutMs: null, isHanging: true, partitions }] }));
     await edited('brokers', () => ({ moves: [{ topic: 'orders', partition: 2, replicas: [1, 2], adding: [2], removing: [1] }] }));
-    await edited('group', ({ group }) => ({ group: { ...group, isStalled: true } }));
+    await edited('group', ({ group }) => ({
+      group: { ...group, isStalled: true, status: 'stalled', label: 'Stalled' }, notes: [{ severity: 'problem', message: 'This group is stalled.', advice: '' }],
+    }));
     await visitor.refused(async () => {
       await visitor.open('transactions');
       await visitor.sees('A hanging transaction never ends', '9,223,372,036,854,775,807 records');

@@ -37,6 +37,23 @@ fn a_first_visit_does_not_say_that_no_group_is_stalled() {
 }
 
 #[test]
+fn a_group_has_the_same_status_as_in_ottla_lag() {
+    let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
+    let browser = Browser::open(&serve, None);
+    behind(&serve, &browser, "g");
+    serve.tool(&["groups", "reset", "g", "--to-latest", "--execute", "--quiet"]);
+    serve.transaction("aborted", "g", "x", Some(false));
+    let group = || browser.post("group", &json!({"group": "g"})).json();
+    let idle =
+        eventually("the marker is written", || Some(group()).filter(|it| it["offsets"][0]["end"] == "5" && it["group"]["lag"] == "0"));
+    assert_eq!(idle["group"]["status"], "caught-up");
+    serve.transaction("job-7", "g", "x", None);
+    eventually("the transaction is named", || group()["notes"].to_string().contains("transaction 'job-7' in g-0").then_some(()));
+    let preview = browser.ask("group/reset", json!({"group": "g", "to": "earliest", "preview": true}));
+    assert!(preview.to_string().contains("such as Flink"), "{preview}");
+}
+
+#[test]
 fn deleting_a_share_group_names_the_config_that_decides_where_it_starts_again() {
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);

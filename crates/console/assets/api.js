@@ -424,7 +424,10 @@ export const exportRecords = async (request, signal) => {
  * @property {number|null} lagSeconds The age of the oldest unread record.
  * @property {number|null} catchUpSeconds Null unless the lag shrinks.
  * @property {number|null} rate Records a second that it reads.
- * @property {boolean} isStalled It has members and lag, and has not moved for a minute.
+ * @property {'caught-up'|'active'|'blocked'|'stalled'|'stopped'|'inactive'|'unknown'} status As in `ottla lag`.
+ * @property {string} label The state to show: `state`, or Running, Blocked, Stalled or Stopped.
+ * @property {boolean} isStalled
+ * @property {boolean} keepsUp
  * @property {number[]} trend Up to 30 recent lags, the oldest first.
  */
 
@@ -434,9 +437,9 @@ export const groups = route('groups');
 /**
  * The record that a group is stuck at is `record({topic, partition, offset: firstUnread})`.
  * @typedef {{id: string, clientId: string, host: string, instanceId: string|null, assignment: {topic: string, partitions: number[]}[]}} Member
- * @typedef {{topic: string, partition: number, firstUnread: Long|null, committed: Long|null, end: Long|null, lag: Long|null, lagSeconds: number|null, member: string|null}} GroupOffset
+ * @typedef {{topic: string, partition: number, firstUnread: Long|null, committed: Long|null, end: Long|null, lag: Long|null, lagSeconds: number|null, deleted: Long, member: string|null}} GroupOffset
  * @type {Route<{group: string}, Freshness & {
- *   group: GroupRow, members: Member[], offsets: GroupOffset[],
+ *   group: GroupRow, members: Member[], offsets: GroupOffset[], notes: {severity: 'problem'|'warning'|'info', message: string, advice: string}[],
  *   history: {times: number[], lags: (number|null)[], seconds: (number|null)[]}}>}
  */
 export const group = route('group');

@@ -12,9 +12,7 @@ use serde_json::Value;
 
 use crate::acls::explain;
 use crate::brokers::Registered;
-use crate::client::admin::{
-    AclBinding, Admin, ElectionType, GroupType, ProducerState, StreamsGroupDescription, StreamsMemberDescription, TopicPartitionInfo,
-};
+use crate::client::admin::{AclBinding, Admin, ElectionType, GroupType, ProducerState, TopicPartitionInfo};
 use crate::client::{ClientConfig, TopicPartition};
 use crate::exit::Failure;
 use crate::group_tools::partitions::check_partitions;
@@ -25,7 +23,7 @@ use crate::moves::summary::Move;
 use crate::protocol::acls::ResourceType;
 pub use crate::schemas::decisions::{SchemaVerdict, assess_schema, level_of_subject, schema_deletion, schema_diff};
 use crate::session::Session;
-use crate::streams_groups::offsets::{assigned_to, committed_in_inputs};
+use crate::streams_groups::offsets::committed_in_inputs;
 
 /// A transaction that no coordinator knows hangs once it is this old.
 pub const HANGS_AFTER_MS: i64 = crate::health::OLD_AFTER_MS;
@@ -75,11 +73,6 @@ pub async fn uncoordinated(
     open: Vec<(TopicPartition, ProducerState)>,
 ) -> anyhow::Result<Vec<(TopicPartition, ProducerState)>> {
     crate::transactions::hanging::without_live(&Notices::default().session(), admin, open).await
-}
-
-/// Returns the partitions that a member of a streams group reads.
-pub fn streams_assignment(group: &StreamsGroupDescription, member: &StreamsMemberDescription) -> BTreeSet<TopicPartition> {
-    assigned_to(group, member)
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -138,6 +131,13 @@ pub async fn plan_reset(
     let mut session = notices.session();
     check_partitions(&session, admin, &partitions).await?;
     let new = target::new_offsets(&mut session, admin, group, &partitions, &target, &committed).await?;
+    if matches!(kind, GroupType::Classic | GroupType::Consumer) {
+        let described = admin.describe_consumer_groups(&[group.to_owned()]).await;
+        crate::group_status::reset_warnings(admin, described.into_values().flatten().collect())
+            .await
+            .iter()
+            .for_each(|it| session.warn(it));
+    }
     let old = committed.into_iter().filter_map(|(partition, committed)| Some((partition, committed?.offset))).collect();
     Ok(Reset { old, new, notices: notices.lines() })
 }

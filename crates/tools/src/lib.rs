@@ -64,12 +64,14 @@ mod short;
 mod counts;
 mod decisions;
 mod feature_levels;
+mod group_status;
 mod group_tools;
 mod java_class;
 mod json_file;
 mod keeper;
 mod losses;
 mod moves;
+mod rate_meter;
 mod screen;
 mod tiered;
 mod tool;
@@ -247,6 +249,10 @@ pub mod internal {
     pub use crate::moves::balancer_status::balancer_status;
     pub use crate::tiered::tier_sizes;
     pub use crate::units::resolve as resolve_unit;
+
+    pub mod group_status {
+        pub use crate::group_status::*;
+    }
 
     pub mod keeper {
         pub use crate::keeper::*;

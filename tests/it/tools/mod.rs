@@ -32,6 +32,7 @@ mod groups;
 mod guesses;
 mod health;
 mod help;
+mod lag;
 mod leader_election;
 mod levels;
 mod log_dirs;

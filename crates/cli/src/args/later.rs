@@ -7,12 +7,17 @@ use clap::{Arg, Command};
 
 use super::WAIT_LIMIT;
 
+const LAG_CHECKS: &[&str] = &["status", "max", "max-age", "wait"];
+
 /// Each addition, the oldest first: a part of the tools' names, and the ids of the flags. An id
 /// that ends with `*` stands for all that begin so.
 const ADDITIONS: &[(&str, &[&str])] = &[
     ("", &[WAIT_LIMIT]),
     ("check", &["config", "override"]),
     ("consumer-groups", &["from-group"]),
+    ("consumer-groups", LAG_CHECKS),
+    ("ottla groups", LAG_CHECKS),
+    ("ottla lag", LAG_CHECKS),
     ("profile", &["schema-*"]),
     ("-console-", &["schema-*", "key-s*", "value-s*", "key-message", "value-message", "decode", "bare", "no-register"]),
     ("console-consumer", &["key", "all-partitions", "where", "select", "raw-output", "headers-deserializer"]),

@@ -17,7 +17,7 @@ import { Configs } from './configs.js';
 const TABS = { lag: 'Lag', members: 'Members', configs: 'Configs' };
 const TYPES = { '': 'All types', classic: 'Classic', consumer: 'Consumer', share: 'Share', streams: 'Streams' };
 
-const stateOf = (/** @type {api.GroupRow} */ it) => state(it.isStalled ? 'Stalled' : it.state);
+const stateOf = (/** @type {api.GroupRow} */ it) => (it.status === 'stopped' || it.status === 'blocked' ? badge(it.label, 'warning') : state(it.label));
 
 /** @param {api.GroupRow} group A streams group also reads topics of its own, whose long names tell nothing new. */
 function topicsOf({ name, type, topics }) {
@@ -53,23 +53,20 @@ export function Groups() {
 }
 
 /** @param {Answer} answer */
-function diagnosis({ group: { lag, lagSeconds, members, isStalled, catchUpSeconds }, offsets }) {
+function progress({ group: { status, lag, lagSeconds, keepsUp, catchUpSeconds }, offsets }) {
   if (lag === null) return null;
-  const beyond = offsets.filter((it) => it.committed !== null && it.end !== null && BigInt(it.committed) > BigInt(it.end));
-  if (beyond.length > 0) {
-    return note('warning', `This group has committed past the end of ${counted(beyond.length, 'partition')}.`, 'The topic was created again or has lost records, and the group may skip new ones. Reset its offsets.');
-  }
-  const unknown = offsets.filter((it) => it.lag === null && it.end !== '0');
-  if (lag === '0' && unknown.length > 0) {
-    const advice = unknown.some((it) => it.end === null) ? 'A partition has no leader, or you may not see it.' : 'The group has never committed there.';
-    return note('warning', `The lag in ${counted(unknown.length, 'partition')} is unknown, and the others have none.`, advice);
-  }
-  if (lag === '0') return note('ok', 'This group has read everything.');
+  if (status === 'caught-up') return offsets.every((it) => it.deleted === '0') && note('ok', 'This group has read everything.');
   const behind = `${counted(lag, 'record')}${lagSeconds ? ` and ${seconds(lagSeconds)}` : ''} behind`;
-  if (isStalled) return note('problem', `This group is stalled, ${behind}.`, 'Its members have committed nothing for a minute. Look at its next record, and at their logs.');
-  if (members === 0) return note('warning', `This group has no members, and is ${behind}.`, 'Start its consumers, or delete it if nobody needs it.');
+  if (status === 'inactive') return note('warning', `This group has no members, and is ${behind}.`, 'Start its consumers, or delete it if nobody needs it.');
+  if (status !== 'active') return null;
+  if (keepsUp) return note('ok', 'This group keeps up.');
   return catchUpSeconds === null ? null : note('ok', `This group is ${behind}, and catches up in about ${seconds(catchUpSeconds)}.`);
 }
+
+/** @param {Answer} answer */
+const diagnosis = (answer) => html`
+  ${progress(answer)}
+  ${answer.notes.map((it) => (it.severity === 'info' ? html`<p class="remark">${it.message} ${it.advice}</p>` : note(it.severity, it.message, it.advice)))}`;
 
 /**
  * The committed offset itself may be a gap or the marker of a transaction, so a scan finds the record.
@@ -101,7 +98,7 @@ function NextRecord({ topic, partition, offset }) {
 function lagTab({ group, offsets, members, history: { times, lags, seconds: ages } }) {
   if (offsets.length === 0) return empty('This group has no offsets', 'They appear when a member commits. A reset can also give it some.');
   const [oldest] = offsets.filter((it) => it.firstUnread !== null && it.lag && it.lag !== '0').sort((a, b) => (b.lagSeconds ?? 0) - (a.lagSeconds ?? 0));
-  const isStill = group.isStalled || group.members === 0;
+  const isStill = group.isStalled || (group.members === 0 && group.status !== 'active');
   const clients = new Map(members.map((it) => [it.id, it.clientId]));
   /** @type {import('../lib/table.js').Column<api.GroupOffset>} The members of a share group read the same partitions, so it lacks this column. */
   const member = ['Member', (it) => (it.member === null ? faint('none') : clients.get(it.member) ?? it.member), 'wrap wide'];

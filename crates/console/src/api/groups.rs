@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_client::TopicPartition;
 use ottla_client::admin::{GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec};
+use ottla_tools::internal::group_status::{GroupStatus, Lookups, PartitionStatus};
 use ottla_tools::internal::{Reset, ResetTo, plan_reset};
 use ottla_wire::common::topic_partition::by_topic;
 use serde_json::{Value, json};
@@ -14,23 +15,24 @@ use crate::fields::{Fields, long, wrong};
 use crate::list::{self, Key};
 use crate::plan::{Plan, counted, flag, joined};
 use crate::problem::{Cause, Problem, Result, all, only};
-use crate::snapshot::{Group, Offset, ages};
-use crate::work::now_ms;
+use crate::snapshot::Group;
 
-const TIME_FOR_AGES: Duration = Duration::from_millis(100);
+/// The limits for the next records of one group that the snapshot has left unknown.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);
+const LOOKUP_BYTES: usize = 16 << 20;
 
 fn key<'a>(group: &'a Group, field: &str) -> Option<Key<'a>> {
     Some(match field {
         "name" => Key::Text(&group.name),
         "type" => Key::Text(group.kind_name()),
         "protocol" => Key::Text(&group.protocol),
-        "state" => Key::Text(group.state),
+        "state" => Key::Text(group.label()),
         "members" => group.members.as_ref().map_or(Key::Unknown, |members| Key::count(members.len())),
         "topics" => group.topics().next().map_or(Key::Unknown, Key::Text),
         "lag" => Key::of(group.lag().map(|lag| lag as f64)),
         "lagSeconds" => Key::of(group.seconds.last()),
-        "catchUpSeconds" => Key::of(group.catch_up_seconds),
-        "rate" => Key::of(group.rate),
+        "catchUpSeconds" => Key::of(group.catch_up_seconds()),
+        "rate" => Key::of(group.rates().consumed_per_second),
         _ => return None,
     })
 }
@@ -51,21 +53,23 @@ pub(crate) async fn one(call: &Call) -> Result<Value> {
     let name = call.name("group")?;
     let view = call.sampler.view_with(|snapshot| snapshot.group(name).is_some()).await?;
     let group = view.snapshot.group(name).ok_or_else(|| view.stale.clone().unwrap_or_else(|| unknown(name)))?;
-    let mut offsets = group.offsets.clone();
+    let mut current = GroupStatus::clone(group);
     if view.stale.is_none() {
-        ages::look_up(call.admin().await?.cluster(), offsets.iter_mut().collect(), TIME_FOR_AGES).await;
+        let mut lookups = Lookups { timeout: LOOKUP_TIMEOUT, max_bytes: LOOKUP_BYTES, denied: view.snapshot.unreadable_topics().clone() };
+        lookups.next_records(call.admin().await?, std::slice::from_mut(&mut current)).await;
     }
-    let (members, now_ms) = (group.members.as_deref().unwrap_or_default(), view.snapshot.times.last().copied().unwrap_or_else(now_ms));
-    let offset = |(partition, it): &(TopicPartition, Offset)| {
+    let offset = |(partition, status): &(TopicPartition, PartitionStatus)| {
+        let it = &status.position;
         json!({
-            "topic": partition.topic, "partition": partition.partition, "committed": long(it.committed), "end": long(it.end), "lag": long(it.lag),
-            "firstUnread": long(it.first_unread), "lagSeconds": it.lag_seconds(now_ms), "member": it.member.map(|at| &members[at].id),
+            "topic": partition.topic, "partition": partition.partition, "committed": long(it.committed), "end": long(it.log.end),
+            "lag": long(it.committed.and(it.unread())), "firstUnread": long(it.first_unread()), "member": current.member_of(status).map(|it| &it.id),
+            "lagSeconds": it.committed.and(it.lag_ms(current.sampled_ms)).map(|ms| ms as f64 / 1000.0), "deleted": long(it.deleted()),
         })
     };
     let history = json!({"times": view.snapshot.times, "lags": group.lags.to_json(), "seconds": group.seconds.to_json()});
-    let mut answer = json!({"group": group.row(), "history": history});
-    answer["offsets"] = offsets.iter().map(offset).collect();
-    answer["members"] = Value::from_iter(members.iter().map(|it| {
+    let mut answer = json!({"group": group.row(), "history": history, "notes": current.notes()});
+    answer["offsets"] = current.partitions.iter().map(offset).collect();
+    answer["members"] = Value::from_iter(current.members().iter().map(|it| {
         let assignment = by_topic(it.assignment.iter().map(|partition| (&partition.topic, partition.partition)));
         let assignment: Value =
             assignment.into_iter().map(|(topic, partitions)| json!({"topic": topic, "partitions": partitions})).collect();

@@ -1,8 +1,10 @@
 //! What is wrong with the cluster, in sentences with links, and the search for any name.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_connect_cli::internal::{ledger_of, state_of};
+use ottla_tools::internal::group_status::Status;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -86,19 +88,44 @@ fn own_groups(snapshot: &Snapshot) -> usize {
 }
 
 fn groups_check(snapshot: &Snapshot) -> Value {
-    let stalled: Vec<&str> = snapshot.groups.iter().filter(|group| group.is_stalled()).map(|group| group.name.as_str()).collect();
+    let names = |applies: fn(&Group) -> bool| -> Vec<&str> {
+        snapshot.groups.iter().filter(|group| applies(group)).map(|group| group.name.as_str()).collect()
+    };
+    let stalled = names(|group| group.status() == Status::Stalled);
     let advice = match stalled.len() {
         1 => "It has committed nothing for a minute. Look at the record that it is stuck at, and at the logs of its members.",
         _ => "They have committed nothing for a minute. Look at the record that each is stuck at, and at the logs of their members.",
     };
     let mut not_checked: Vec<String> = snapshot.gaps.iter().map(|gap| gap.message.clone()).collect();
-    let in_doubt = snapshot.groups.iter().filter(|group| group.is_in_doubt()).count();
+    let in_doubt = snapshot.groups.iter().filter(|group| group.may_be_stalled()).count();
     if snapshot.times.is_empty() {
         not_checked.push("Their offsets are being read.".to_owned());
     } else if in_doubt > 0 {
         not_checked.push(format!("{} with lag may be stalled. It takes up to a minute to tell.", counted(in_doubt, "group")));
     }
-    check("group", own_groups(snapshot), &stalled, ["stalled", advice], not_checked)
+    let mut check = check("group", own_groups(snapshot), &stalled, ["stalled", advice], not_checked);
+    let words = ["stopped, with unread records", "Restart the application, or delete the group if it is no longer needed."];
+    add_warning(&mut check, finding("warning", "group", &names(|group| group.status() == Status::Stopped), words));
+    let blocked = names(|group| group.is_blocked_for_long());
+    let transactions = blocked.iter().take(3).filter_map(|name| snapshot.group(name)?.blocking_transaction());
+    let advice = format!("Check the producer of {}.", Vec::from_iter(transactions.collect::<BTreeSet<_>>()).join("; and of "));
+    let blocked = finding("warning", "group", &blocked, ["blocked by an open transaction", &advice]).map(|mut finding| {
+        finding["links"] = [link("transactions", "")].into_iter().chain(items_in(&finding["links"]).iter().cloned()).collect();
+        finding
+    });
+    add_warning(&mut check, blocked);
+    let losing = names(|group| group.is_losing_records());
+    let words = ["with records that were deleted unread", "Raise the topic's retention, or add consumers."];
+    add_warning(&mut check, finding("warning", "group", &losing, words));
+    check
+}
+
+fn add_warning(check: &mut Value, warning: Option<Value>) {
+    let Some(warning) = warning else { return };
+    check["findings"] = items_in(&check["findings"]).iter().cloned().chain([warning]).collect();
+    if check["status"] != "problem" {
+        check["status"] = "warning".into();
+    }
 }
 
 /// Returns whether a connector that has not failed may still do no work. A task that tries a server
@@ -129,14 +156,8 @@ async fn connectors_check(call: &Call) -> Value {
     let mut check = check("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect());
     let words = ["unassigned, or with an error in the last 2 minutes", "Look at the tasks and their last errors."];
     let of_ledgers = ["with data that was changed or missed", "The ledger has the cure for each table and column."];
-    for warning in
-        [(troubled, words), (differing, of_ledgers)].into_iter().filter_map(|(names, words)| finding("warning", "connector", &names, words))
-    {
-        check["findings"] = items_in(&check["findings"]).iter().cloned().chain([warning]).collect();
-        if failed.is_empty() {
-            check["status"] = "warning".into();
-        }
-    }
+    add_warning(&mut check, finding("warning", "connector", &troubled, words));
+    add_warning(&mut check, finding("warning", "connector", &differing, of_ledgers));
     check
 }
 

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::{ConfigResource, IsolationLevel, OffsetSpec};
+use ottla_client::internal::lag::LogOffsets;
 use ottla_client::{Admin, ErrorCode, TopicPartition};
+use ottla_tools::internal::group_status::{self, GroupStatus, Lookups, load};
 use ottla_tools::internal::keeper::Keeper;
 
 use super::denials::Denials;
-use super::model::{self, Disk, Partition, Series, Snapshot, Topic, sum};
-use super::{ages, groups};
+use super::model::{self, Disk, Group, Partition, Series, Snapshot, Topic, sum};
 use crate::plan::counted;
 use crate::problem::{Cause, Problem, Result};
 use crate::work::now_ms;
@@ -20,7 +21,9 @@ const BATCH: usize = 1000;
 /// A cluster with more topics is asked for sizes and configs only every [`DETAILS_EVERY`].
 const SMALL: usize = 1000;
 const DETAILS_EVERY: Duration = Duration::from_secs(60);
-const TIME_FOR_AGES: Duration = Duration::from_secs(1);
+/// The limits for looking up the next records of groups in one snapshot.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+const LOOKUP_BYTES: usize = 16 << 20;
 
 /// Returns a snapshot with nothing but the names of topics and groups.
 pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
@@ -39,7 +42,8 @@ pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
         rates: Series::default(),
         readers: 0,
     });
-    let mut gaps = Vec::new();
+    let (groups, error) = load::list(admin).await;
+    let gaps = Vec::from_iter(error.map(|error| Problem::from(error).of("groups may be missing")));
     Ok(Snapshot {
         began,
         sampled: began,
@@ -48,7 +52,7 @@ pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
         brokers: metadata.brokers.keys().copied().collect(),
         disks: BTreeMap::new(),
         topics: topics.collect(),
-        groups: groups::list(admin, &mut gaps).await,
+        groups: groups.into_iter().map(|current| Group { current, lags: Series::default(), seconds: Series::default() }).collect(),
         times: Vec::new(),
         rates: Series::default(),
         gaps,
@@ -64,8 +68,17 @@ pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change:
         new.denials = old.denials.at(new.began);
     }
     // Committed offsets come first, so that none is beyond the end of its partition.
-    groups::fill(admin, &mut new.groups, &mut new.gaps).await;
+    let mut groups: Vec<GroupStatus> = new.groups.drain(..).map(|group| group.current).collect();
+    if let Err(error) = load::members_and_offsets(admin, &mut groups).await {
+        new.gaps.push(Problem::from(error).of("some groups lack their members or their lag"));
+    }
+    for name in groups.iter().flat_map(GroupStatus::topics) {
+        if let Ok(at) = new.topics.binary_search_by(|topic| topic.name().cmp(name)) {
+            new.topics[at].readers += 1;
+        }
+    }
     offsets(admin, &mut new).await;
+    update_groups(admin, &mut groups, &mut new, old).await;
     let same = |topic: &Topic| old?.topic(topic.name()).filter(|old| old.metadata.id == topic.metadata.id);
     let is_recent = |old: &&Snapshot| old.detailed.is_some_and(|detailed| detailed.elapsed() < DETAILS_EVERY);
     match old.filter(is_recent).filter(|_| new.topics.len() > SMALL && !follows_change) {
@@ -76,7 +89,7 @@ pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change:
                 (topic.retention_ms, topic.cleanup_policy) = (old.retention_ms, old.cleanup_policy.clone());
                 topic.is_tiered = old.is_tiered;
                 for (new, old) in topic.partitions.iter_mut().zip(&old.partitions) {
-                    *new = Partition { start: new.start, end: new.end, ..*old };
+                    *new = Partition { start: new.start, end: new.end, stable: new.stable, ..*old };
                 }
             }
         }
@@ -100,25 +113,23 @@ pub(super) async fn whole(admin: &Admin, old: Option<&Snapshot>, follows_change:
     let rate =
         new.topics.iter().filter(|topic| !topic.is_internal()).filter_map(|topic| topic.rates.last()).fold(0.0, |sum, rate| sum + rate);
     new.rates = Series::next(old.map(|old| &old.rates), &kept, (!old_times.is_empty()).then_some(rate));
-    for group in &mut new.groups {
-        let old = old.and_then(|old| old.group(&group.name));
-        groups::measure(group, old, &mut new.topics, seconds);
-    }
-    // Each group's largest lag comes before any group's second largest.
-    let mut ranked = Vec::new();
-    for group in &mut new.groups {
-        let mut own: Vec<_> = group.offsets.iter_mut().collect();
-        own.sort_by_key(|(_, offset)| std::cmp::Reverse(offset.lag));
-        ranked.extend(own.into_iter().enumerate());
-    }
-    ranked.sort_by_key(|(rank, _)| *rank);
-    let readable = ranked.into_iter().map(|(_, offset)| offset).filter(|(partition, _)| !new.denials.records.contains(&partition.topic));
-    let denied = ages::look_up(admin.cluster(), readable.collect(), TIME_FOR_AGES).await;
-    new.denials.records.extend(denied);
-    for group in &mut new.groups {
-        groups::record(group, old, &kept, &new.times);
+    for current in groups {
+        let old = old.and_then(|old| old.group(&current.name));
+        let lags = Series::next(old.map(|old| &old.lags), &kept, current.unread().map(|lag| lag as f64));
+        let seconds = Series::next(old.map(|old| &old.seconds), &kept, current.lag_ms().map(|ms| ms as f64 / 1000.0));
+        new.groups.push(Group { current, lags, seconds });
     }
     Ok(new)
+}
+
+async fn update_groups(admin: &Admin, groups: &mut [GroupStatus], new: &mut Snapshot, old: Option<&Snapshot>) {
+    let log = |it: &Partition| LogOffsets { start: it.start, stable: it.stable, end: it.end };
+    let read = new.topics.iter().filter(|topic| topic.readers > 0);
+    let logs = read.map(|topic| (topic.name().to_owned(), topic.partitions.iter().map(log).collect())).collect();
+    let previous: Vec<&GroupStatus> = old.iter().flat_map(|old| &old.groups).map(|group| &group.current).collect();
+    let mut lookups = Lookups { timeout: LOOKUP_TIMEOUT, max_bytes: LOOKUP_BYTES, denied: std::mem::take(&mut new.denials.records) };
+    group_status::update(admin, groups, &logs, &previous, Some(&mut lookups)).await;
+    new.denials.records = lookups.denied;
 }
 
 fn partition_mut<'a>(topics: &'a mut [Topic], partition: &TopicPartition) -> Option<&'a mut Partition> {
@@ -130,15 +141,17 @@ async fn offsets(admin: &Admin, new: &mut Snapshot) {
     // All batches share one time limit, so that a silent broker costs it once.
     let admin = Admin::new(admin.cluster().until(tokio::time::Instant::now() + 2 * admin.cluster().call_timeout()));
     let mut failure = None;
-    for spec in [OffsetSpec::Latest, OffsetSpec::Earliest] {
+    for &(spec, isolation, _) in load::ALL_OFFSETS {
+        let is_stable = isolation == IsolationLevel::ReadCommitted;
         for topics in new.topics.chunks_mut(BATCH) {
             let mut specs = BTreeMap::new();
-            for topic in topics.iter() {
+            for topic in topics.iter().filter(|topic| !is_stable || topic.readers > 0) {
                 let led = topic.metadata.partitions.iter().filter(|it| it.leader.is_some());
                 specs.extend(led.map(|it| (TopicPartition::new(topic.name(), it.partition), spec)));
             }
-            for (partition, listed) in admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await {
+            for (partition, listed) in admin.list_offsets(&specs, isolation).await {
                 match (listed, partition_mut(topics, &partition)) {
+                    (Ok(listed), Some(partition)) if is_stable => partition.stable = Some(listed.offset),
                     (Ok(listed), Some(partition)) if spec == OffsetSpec::Latest => partition.end = Some(listed.offset),
                     (Ok(listed), Some(partition)) => partition.start = Some(listed.offset),
                     (Err(error), _) if !error.is(ErrorCode::UnknownTopicOrPartition) => _ = failure.get_or_insert(error),
@@ -146,7 +159,7 @@ async fn offsets(admin: &Admin, new: &mut Snapshot) {
                 }
             }
         }
-        if spec == OffsetSpec::Latest {
+        if spec == OffsetSpec::Latest && !is_stable {
             new.sampled = Instant::now();
         }
     }

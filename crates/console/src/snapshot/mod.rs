@@ -1,14 +1,12 @@
 //! The topics and groups of a cluster as one principal sees them, with the history of an hour.
 //!
 //! Lists read a `Snapshot` and never wait for the cluster, so their speed does not depend on its
-//! size or its health. The `Sampler` renews it with `gather`, `groups` and `ages`.
+//! size or its health. The `Sampler` renews it with `gather`.
 
-pub(crate) mod ages;
 mod denials;
 mod gather;
-mod groups;
 mod model;
 mod sampler;
 
-pub(crate) use model::{Group, Offset, Snapshot, Topic};
+pub(crate) use model::{Group, Snapshot, Topic};
 pub(crate) use sampler::Sampler;

@@ -1,12 +1,12 @@
 //! What a snapshot holds, and its rows as JSON.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use ottla_client::TopicPartition;
 use ottla_client::admin::GroupType;
 use ottla_client::metadata::TopicMetadata;
+use ottla_tools::internal::group_status::{GroupStatus, Status};
 use ottla_tools::internal::keeper::{self, Keeper};
 use serde_json::{Value, json};
 
@@ -19,7 +19,6 @@ const RECENT: usize = 30;
 /// Older samples are this far apart, so a series has at most 150 values.
 const THINNED_MS: i64 = 30_000;
 const HISTORY_MS: i64 = 3_600_000;
-const STALLED_AFTER: Duration = Duration::from_secs(60);
 
 /// A value for each of a snapshot's times. One that is not known is NaN.
 #[derive(Clone, Default)]
@@ -67,6 +66,8 @@ pub(super) fn kept(times: &[i64], now_ms: i64) -> Vec<bool> {
 pub(crate) struct Partition {
     pub(crate) start: Option<i64>,
     pub(crate) end: Option<i64>,
+    /// The last stable offset, if a group reads the topic.
+    pub(super) stable: Option<i64>,
     /// On the disk.
     pub(crate) bytes: Option<i64>,
     pub(crate) remote_bytes: Option<i64>,
@@ -140,54 +141,19 @@ impl Topic {
     }
 }
 
-pub(crate) struct Member {
-    pub(crate) id: String,
-    pub(crate) client_id: String,
-    pub(crate) host: String,
-    pub(crate) instance_id: Option<String>,
-    pub(crate) assignment: BTreeSet<TopicPartition>,
-}
-
-/// A group's place in one partition.
-#[derive(Clone, Default)]
-pub(crate) struct Offset {
-    pub(crate) committed: Option<i64>,
-    pub(crate) end: Option<i64>,
-    pub(crate) lag: Option<i64>,
-    /// The committed offset, or the start of the log if retention has passed that.
-    pub(crate) first_unread: Option<i64>,
-    /// The timestamp there, once it was looked up. It is `Some(None)` if no record has one.
-    pub(crate) oldest_ms: Option<Option<i64>>,
-    /// An index of the members.
-    pub(crate) member: Option<usize>,
-    /// Since when a member has had lag here without committing.
-    pub(super) stuck_since: Option<Instant>,
-    /// Whether that was so already when the console began to look.
-    pub(super) was_found_stuck: bool,
-}
-
-impl Offset {
-    /// Returns the part of the lag that the log still has.
-    pub(super) fn unread(&self) -> Option<i64> {
-        Some(self.end?.saturating_sub(self.first_unread?).max(0))
-    }
-
-    pub(crate) fn lag_seconds(&self, now_ms: i64) -> Option<f64> {
-        if self.lag? == 0 { Some(0.0) } else { Some(now_ms.saturating_sub(self.oldest_ms??).max(0) as f64 / 1000.0) }
-    }
-}
-
+/// A group's status, with the history of its lag in records and in seconds.
 pub(crate) struct Group {
-    pub(crate) name: String,
-    pub(crate) kind: GroupType,
-    pub(crate) protocol: String,
-    pub(crate) state: &'static str,
-    pub(crate) members: Option<Vec<Member>>,
-    pub(crate) offsets: Vec<(TopicPartition, Offset)>,
-    pub(crate) rate: Option<f64>,
-    pub(crate) catch_up_seconds: Option<f64>,
+    pub(super) current: GroupStatus,
     pub(crate) lags: Series,
     pub(crate) seconds: Series,
+}
+
+impl std::ops::Deref for Group {
+    type Target = GroupStatus;
+
+    fn deref(&self) -> &GroupStatus {
+        &self.current
+    }
 }
 
 impl Group {
@@ -205,37 +171,21 @@ impl Group {
     }
 
     pub(crate) fn lag(&self) -> Option<i64> {
-        sum(self.offsets.iter().map(|(_, offset)| offset.lag))
+        self.unread()
     }
 
-    pub(crate) fn topics(&self) -> impl Iterator<Item = &str> {
-        self.offsets.chunk_by(|(one, _), (other, _)| one.topic == other.topic).map(|same| same[0].0.topic.as_str())
-    }
-
-    pub(crate) fn reads(&self, topic: &str) -> bool {
-        self.topics().any(|own| own == topic)
-    }
-
-    /// A lag of one without a record is only the marker that ends a transaction.
-    fn with_records(&self) -> impl Iterator<Item = &Offset> {
-        self.offsets.iter().map(|(_, offset)| offset).filter(|it| it.unread() > Some(1) || matches!(it.oldest_ms, Some(Some(_))))
-    }
-
-    pub(crate) fn is_stalled(&self) -> bool {
-        self.with_records().any(|offset| offset.stuck_since.is_some_and(|since| since.elapsed() > STALLED_AFTER))
-    }
-
-    /// Returns whether the console has not yet watched it for long enough to tell if it is stalled.
-    pub(crate) fn is_in_doubt(&self) -> bool {
-        !self.is_stalled() && self.with_records().any(|offset| offset.was_found_stuck)
+    pub(crate) fn catch_up_seconds(&self) -> Option<f64> {
+        self.rates().seconds_to_catch_up.filter(|seconds| *seconds > 0.0).map(f64::round)
     }
 
     pub(crate) fn row(&self) -> Value {
+        let (status, rates) = (self.status(), self.rates());
         json!({
-            "name": self.name, "type": self.kind_name(), "protocol": self.protocol, "state": self.state,
+            "name": self.name, "type": self.kind_name(), "protocol": self.protocol, "state": self.state.name(),
             "members": self.members.as_ref().map(Vec::len), "topics": self.topics().take(10).collect::<Value>(), "lag": long(self.lag()),
-            "lagSeconds": self.seconds.last(), "catchUpSeconds": self.catch_up_seconds, "rate": self.rate, "isStalled": self.is_stalled(),
-            "trend": self.lags.trend(), "isInternal": self.is_internal(),
+            "lagSeconds": self.seconds.last(), "catchUpSeconds": self.catch_up_seconds(), "rate": rates.consumed_per_second,
+            "isStalled": status == Status::Stalled, "trend": self.lags.trend(), "isInternal": self.is_internal(),
+            "status": status.name(), "label": self.label(), "keepsUp": rates.seconds_to_catch_up == Some(0.0),
         })
     }
 }
@@ -272,6 +222,10 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
+    pub(crate) fn unreadable_topics(&self) -> &std::collections::BTreeSet<String> {
+        &self.denials.records
+    }
+
     pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.binary_search_by(|topic| topic.name().cmp(name)).ok().map(|at| &self.topics[at])
     }

@@ -105,6 +105,11 @@ impl TopicSink {
         self.journal.lane(partition).read
     }
 
+    /// Returns the target's offset for the record at [`TopicSink::position`].
+    pub fn target_position(&self, partition: i32) -> i64 {
+        self.journal.lane(partition).target_end
+    }
+
     /// Begins a partition that the journal does not know yet at this offset of the source.
     pub fn begin(&mut self, partition: i32, start: i64) -> anyhow::Result<()> {
         if self.journal.has_lane(partition) { Ok(()) } else { self.journal.begin(partition, start) }

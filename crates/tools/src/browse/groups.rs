@@ -1,39 +1,39 @@
 //! Shows the consumer groups with their lag, and one group's partitions or members.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
 
 use ratatui::layout::Rect;
 use tokio::sync::watch;
 
 use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate, style};
-use super::job::{Context, Job, TICK, Wanted, want};
+use super::job::{Context, Job, Wanted, want};
 use super::keys::{Hints, Key, Question, Request};
 use super::list::{Catalog, Selection};
 use super::reading::groups::{self, Report};
-use crate::client::admin::MemberDescription;
-use crate::consumer_groups::{GroupOffsets, History, eta_text};
+use crate::group_status::{GroupStatus, Member, duration_text};
 use crate::group_tools::lag::{Lag, lag_tone};
 use crate::output::{Cut, MISSING, TableCell, Tone, or_missing};
 
-const GROUPS: [Column; 8] = [
+const GROUPS: [Column; 9] = [
     Column::text("GROUP", Cut::Middle, 30),
     Column::text("STATE", Cut::End, 6).optional(),
     Column::number("LAG", 9),
     Column::text("LAG SO FAR", Cut::Front, 0).optional(),
+    Column::number("BEHIND", 7).optional(),
     Column::number("READ/S", 7).optional(),
     Column::number("ETA", 7).optional(),
     Column::number("MEMBERS", 0).optional(),
     Column::number("WRITTEN/S", 0).optional(),
 ];
 
-const PARTITIONS: [Column; 7] = [
+const PARTITIONS: [Column; 8] = [
     Column::text("TOPIC", Cut::Middle, 0),
     Column::number("PART", 0),
     Column::number("OFFSET", 0).optional(),
     Column::number("END", 0).optional(),
     Column::number("LAG", 9),
     Column::text("", Cut::End, BAR).optional(),
+    Column::number("BEHIND", 0).optional(),
     Column::text("MEMBER", Cut::Front, 0).optional(),
 ];
 
@@ -47,15 +47,10 @@ const MEMBERS: [Column; 5] = [
 
 /// The width of the bar for the partition with the largest lag.
 const BAR: usize = 8;
-/// A group's chart is forgotten after the group has been off the screen for this long.
-const FORGET_AFTER: Duration = Duration::from_secs(60);
+/// A group's figures are forgotten after it has been off the screen for this long.
+const FORGET_AFTER_MS: i64 = 60_000;
 
-struct Group {
-    members: Vec<MemberDescription>,
-    offsets: GroupOffsets,
-    history: History,
-    charted: Instant,
-}
+struct Group(GroupStatus);
 
 /// The group that the user has opened.
 struct Opened {
@@ -69,7 +64,6 @@ pub(super) struct Groups {
     known: HashMap<String, Group>,
     is_by_lag: bool,
     opened: Option<Opened>,
-    began: Instant,
     wanted: watch::Sender<Wanted>,
     pub(super) job: Job<Report>,
 }
@@ -78,7 +72,7 @@ impl Groups {
     pub(super) fn new(context: &Context) -> Groups {
         let (wanted, wants) = watch::channel(None);
         let job = context.start(|context, reporter| Box::pin(groups::watch(context, wants, reporter)));
-        Groups { catalog: Catalog::default(), known: HashMap::new(), is_by_lag: false, opened: None, began: Instant::now(), wanted, job }
+        Groups { catalog: Catalog::default(), known: HashMap::new(), is_by_lag: false, opened: None, wanted, job }
     }
 
     pub(super) fn update(&mut self) {
@@ -90,19 +84,10 @@ impl Groups {
         }
     }
 
-    fn learn(&mut self, groups: Vec<(Vec<MemberDescription>, GroupOffsets)>) {
-        let now = Instant::now();
-        self.known.retain(|_, group| now - group.charted < FORGET_AFTER);
-        for (members, offsets) in groups {
-            let before = self.known.remove(&offsets.group);
-            // Scrolling makes looks frequent, which must not speed up the chart.
-            let charted = before.as_ref().map(|group| group.charted).filter(|at| now - *at < TICK * 3 / 4);
-            let mut history = before.map(|group| group.history).unwrap_or_default();
-            if charted.is_none() {
-                history.add((now - self.began).as_millis() as u64, &offsets);
-            }
-            self.known.insert(offsets.group.clone(), Group { members, offsets, history, charted: charted.unwrap_or(now) });
-        }
+    fn learn(&mut self, groups: Vec<GroupStatus>) {
+        let now_ms = groups.first().map_or(0, |group| group.sampled_ms);
+        self.known.retain(|_, group| now_ms - group.0.sampled_ms < FORGET_AFTER_MS);
+        self.known.extend(groups.into_iter().map(|group| (group.name.clone(), Group(group))));
         if self.is_by_lag {
             self.arrange(None);
         }
@@ -120,7 +105,7 @@ impl Groups {
 
     fn arrange(&mut self, names: Option<Vec<String>>) {
         let (known, is_by_lag) = (&self.known, self.is_by_lag);
-        self.catalog.arrange(names, &|name| known.get(name).filter(|_| is_by_lag)?.offsets.total_lag);
+        self.catalog.arrange(names, &|name| known.get(name).filter(|_| is_by_lag)?.0.lag().total);
     }
 
     pub(super) fn filter(&mut self, filter: &str) {
@@ -134,17 +119,16 @@ impl Groups {
 
     pub(super) fn key(&mut self, key: Key) -> Request {
         let Some(opened) = &mut self.opened else { return self.key_in_list(key) };
-        let group = self.known.get(&opened.name);
+        let group = self.known.get(&opened.name).map(|group| &group.0);
         match key {
             Key::Move(step) => {
-                let rows = group.map_or(0, |group| if opened.shows_members { group.members.len() } else { group.offsets.partitions.len() });
+                let rows = group.map_or(0, |group| if opened.shows_members { group.members().len() } else { group.partitions.len() });
                 opened.selection.step(step, rows);
             }
             Key::Letter('m') => (opened.shows_members, opened.selection.at) = (!opened.shows_members, 0),
             Key::Open if !opened.shows_members => {
-                let row = group.and_then(|group| group.offsets.partitions.get(opened.selection.at));
-                if let Some((row, (topic, partition))) = row.and_then(|row| Some((row, row.topic.clone().zip(row.partition)?))) {
-                    return Request::Records(topic, Some((partition, row.current_offset.unwrap_or(0))));
+                if let Some((it, row)) = group.and_then(|group| group.partitions.get(opened.selection.at)) {
+                    return Request::Records(it.topic.clone(), Some((it.partition, row.position.first_unread().unwrap_or(0))));
                 }
             }
             Key::Back => self.opened = None,
@@ -184,9 +168,9 @@ impl Groups {
 
     pub(super) fn status(&self) -> String {
         let Some(opened) = &self.opened else { return self.catalog.summary("group") + if self.is_by_lag { ", by lag" } else { "" } };
-        let Some(Group { members, offsets, .. }) = self.known.get(&opened.name) else { return "Describing the group…".to_owned() };
-        let partitions = offsets.partitions.iter().filter(|row| row.partition.is_some()).count();
-        format!("{}, {}, {}", offsets.state, counted(members.len() as i64, "member"), counted(partitions as i64, "partition"))
+        let Some(Group(group)) = self.known.get(&opened.name) else { return "Describing the group…".to_owned() };
+        let (members, partitions) = (group.members().len() as i64, group.partitions.len() as i64);
+        format!("{}, {}, {}", group.label(), counted(members, "member"), counted(partitions, "partition"))
     }
 
     pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
@@ -214,68 +198,74 @@ fn lag_text(lag: Lag) -> String {
 
 impl Group {
     fn lag(&self) -> TableCell {
-        let (total, is_partial) = (self.offsets.total_lag, self.offsets.lag_is_partial);
-        TableCell::toned(lag_text(Lag { total, is_partial }), self.history.rates().tone(total))
+        TableCell::toned(lag_text(self.0.lag()), self.0.tone())
     }
 
     /// Returns the cells after the name. The chart has the newest `width` lags.
     fn figures(&self, width: usize) -> Vec<TableCell> {
-        let (rates, lag) = (self.history.rates(), self.lag());
-        let graph: Vec<char> = self.history.graph().chars().collect();
+        let (rates, lag) = (self.0.rates(), self.lag());
+        let graph: Vec<char> = self.0.lag_graph().chars().collect();
         let graph: String = graph[graph.len().saturating_sub(width)..].iter().collect();
         let eta = rates.seconds_to_catch_up.filter(|seconds| *seconds > 0.0);
         vec![
-            TableCell::toned(&self.offsets.state, if self.members.is_empty() { Tone::Quiet } else { Tone::Normal }),
+            TableCell::toned(self.0.label(), if self.0.members().is_empty() { Tone::Quiet } else { Tone::Normal }),
             lag.clone(),
             TableCell::toned(format!("{graph:width$}"), lag.tone),
+            or_missing(&self.0.lag_ms().map(duration_text)).into(),
             rate(rates.consumed_per_second),
-            TableCell::toned(eta_text(eta), if eta.is_none() { Tone::Quiet } else { Tone::Normal }),
-            self.members.len().into(),
+            TableCell::toned(self.0.eta_text(), if eta.is_none() { Tone::Quiet } else { Tone::Normal }),
+            self.0.members().len().into(),
             rate(rates.produced_per_second),
         ]
     }
 
     fn draw(&self, opened: &mut Opened, canvas: &mut Canvas, area: Rect) {
-        let (rates, lag) = (self.history.rates(), self.lag());
+        let (rates, lag) = (self.0.rates(), self.lag());
         let mut rest = line(area, 0);
         for (label, cell) in [
             ("lag ", lag.clone()),
             ("   read/s ", rate(rates.consumed_per_second)),
             ("   written/s ", rate(rates.produced_per_second)),
-            ("   caught up in ", eta_text(rates.seconds_to_catch_up).into()),
+            ("   ETA ", self.0.eta_text().into()),
         ] {
             rest = canvas.put(rest, label, QUIET);
             rest = canvas.put_cut(rest, &cell.text, style(cell.tone));
         }
-        canvas.put(line(area, 1), &self.history.graph(), style(lag.tone));
-        let above = area.height.min(3);
+        canvas.put(line(area, 1), &self.0.lag_graph(), style(lag.tone));
+        let notes = self.0.notes();
+        let above = area.height.min(3 + notes.len() as u16);
+        for (row, note) in (2..above).zip(&notes) {
+            canvas.put_cut(line(area, row.into()), &note.message, style(if note.severity == "info" { Tone::Quiet } else { Tone::Warning }));
+        }
         let area = Rect { y: area.y + above, height: area.height - above, ..area };
-        let (partitions, height) = (&self.offsets.partitions, usize::from(area.height).saturating_sub(1));
+        let (partitions, height) = (&self.0.partitions, usize::from(area.height).saturating_sub(1));
         if opened.shows_members {
-            let row = |member: &MemberDescription| -> Vec<TableCell> {
-                let own = partitions.iter().filter(|row| row.consumer_id.as_ref() == Some(&member.member_id));
-                let lag = Lag::sum(own.map(|row| row.lag));
+            let row = |member: &Member| -> Vec<TableCell> {
+                let own = partitions.iter().filter(|(partition, _)| member.assignment.contains(partition));
+                let lag = Lag::sum(own.map(|(_, row)| self.0.lag_in(&row.position)));
                 let lag = TableCell::toned(lag_text(lag), lag_tone(lag.total));
-                vec![(&member.member_id).into(), (&member.client_id).into(), (&member.host).into(), member.assignment.len().into(), lag]
+                vec![(&member.id).into(), (&member.client_id).into(), (&member.host).into(), member.assignment.len().into(), lag]
             };
-            let rows = self.members[opened.selection.visible(self.members.len(), height)].iter().map(row).collect();
+            let rows = self.0.members()[opened.selection.visible(self.0.members().len(), height)].iter().map(row).collect();
             canvas.table(area, &MEMBERS, rows, opened.selection.on_screen());
-            if self.members.is_empty() {
+            if self.0.members().is_empty() {
                 canvas.remark(area, "The group has no members.");
             }
             return;
         }
-        let most = partitions.iter().filter_map(|row| row.lag).max().unwrap_or(0).max(1);
-        let rows = partitions[opened.selection.visible(partitions.len(), height)].iter().map(|row| -> Vec<TableCell> {
-            let bar = (row.lag.unwrap_or(0).max(0) as f64 / most as f64 * BAR as f64).ceil() as usize;
+        let most = partitions.iter().filter_map(|(_, row)| self.0.lag_in(&row.position)).max().unwrap_or(0).max(1);
+        let rows = partitions[opened.selection.visible(partitions.len(), height)].iter().map(|(partition, row)| -> Vec<TableCell> {
+            let lag = self.0.lag_in(&row.position);
+            let bar = (lag.unwrap_or(0).max(0) as f64 / most as f64 * BAR as f64).ceil() as usize;
             vec![
-                or_missing(&row.topic).into(),
-                or_missing(&row.partition).into(),
-                or_missing(&row.current_offset).into(),
-                or_missing(&row.log_end_offset).into(),
-                TableCell::toned(row.lag.filter(|lag| *lag > 0).map_or_else(|| or_missing(&row.lag), count), lag_tone(row.lag)),
-                TableCell::toned("▪".repeat(bar), lag_tone(row.lag)),
-                or_missing(&row.consumer_id).into(),
+                (&partition.topic).into(),
+                partition.partition.into(),
+                or_missing(&row.position.committed).into(),
+                or_missing(&row.position.log.end).into(),
+                TableCell::toned(lag.filter(|lag| *lag > 0).map_or_else(|| or_missing(&lag), count), lag_tone(lag)),
+                TableCell::toned("▪".repeat(bar), lag_tone(lag)),
+                or_missing(&row.position.lag_ms(self.0.sampled_ms).map(duration_text)).into(),
+                or_missing(&self.0.member_of(row).map(|member| &member.id)).into(),
             ]
         });
         canvas.table(area, &PARTITIONS, rows.collect(), opened.selection.on_screen());

@@ -3,17 +3,15 @@
 //! Source: `ConsumerGroupService.collectGroupsOffsets`, `collectGroupsMembers`,
 //! `collectGroupsState`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::Write;
 
-use ottla_wire::internal::Collect;
-
-use super::rows::{self, GroupMembers, GroupOffsets, Member, PartitionOffsets};
+use super::rows::{self, GroupMembers, GroupOffsets, Member};
+use super::selection::Selection;
 use crate::args::Options;
-use crate::client::admin::{Admin, ConsumerGroupDescription, GroupState, IsolationLevel, MemberDescription, OffsetAndMetadata, OffsetSpec};
-use crate::common::topic_partition::TopicPartition;
+use crate::client::admin::{Admin, ConsumerGroupDescription, GroupState};
 use crate::exit::Exit;
-use crate::group_tools::target::committed;
+use crate::group_status::GroupStatus;
 use crate::group_tools::{Kind, explain, group_ids};
 use crate::java_exception;
 use crate::output::{Format, print_json};
@@ -31,8 +29,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
         let groups: Vec<rows::GroupState> = groups.into_iter().map(state).collect();
         print_states(session, &groups, verbose)?;
     } else {
-        let reading = offsets(admin, &groups, session.compat());
-        let groups = session.with_progress("Reading offsets", reading).await?;
+        let groups = session.with_progress("Reading offsets", Selection::new(session, options, admin).sample_of(groups)).await?;
         print_offsets(session, &groups, verbose)?;
     }
     Ok(exit)
@@ -86,94 +83,6 @@ async fn without_assignments(admin: &Admin, id: &str) -> Option<ConsumerGroupDes
         return None;
     }
     group.into_consumer_group(|_| Ok(BTreeSet::new())).ok()
-}
-
-/// Returns the log end offsets. A partition without a leader has none. With `strict`, a missing
-/// topic is an error, as in Kafka's tool.
-pub(super) async fn end_offsets(
-    admin: &Admin,
-    partitions: &BTreeSet<TopicPartition>,
-    strict: bool,
-) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
-    let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect_set();
-    let topics: Vec<String> = topics.into_iter().map(str::to_owned).collect();
-    let mut specs = BTreeMap::new();
-    for (topic, description) in admin.describe_topics(&topics).await {
-        match description {
-            Ok(description) => {
-                for partition in description.partitions.iter().filter(|partition| partition.leader.is_some()) {
-                    let partition = TopicPartition::new(topic.clone(), partition.partition);
-                    if partitions.contains(&partition) {
-                        specs.insert(partition, OffsetSpec::Latest);
-                    }
-                }
-            }
-            Err(error) if strict => return Err(java_exception::thrown(error)),
-            Err(_) => {}
-        }
-    }
-    let mut offsets = BTreeMap::new();
-    for (partition, listed) in admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await {
-        match listed {
-            Ok(listed) => {
-                offsets.insert(partition, listed.offset);
-            }
-            Err(error) if strict => return Err(java_exception::thrown(error)),
-            Err(_) => {}
-        }
-    }
-    Ok(offsets)
-}
-
-/// Reads the offsets of groups, for the partitions of each member and for those that no member has.
-/// With `kafkas_way` they are sorted as in Kafka's tool, and this fails in the same cases as that
-/// tool.
-pub(crate) async fn offsets(admin: &Admin, groups: &[ConsumerGroupDescription], kafkas_way: bool) -> anyhow::Result<Vec<GroupOffsets>> {
-    let mut all = Vec::new();
-    let mut partitions = BTreeSet::new();
-    for group in groups {
-        let committed = committed(admin, &group.group_id).await?;
-        partitions.extend(committed.keys().cloned());
-        partitions.extend(group.members.iter().flat_map(|member| member.assignment.iter().cloned()));
-        all.push((group, committed));
-    }
-    let end_offsets = end_offsets(admin, &partitions, kafkas_way).await?;
-    Ok(all.into_iter().map(|(group, committed)| group_offsets(group, &committed, &end_offsets, kafkas_way)).collect())
-}
-
-fn group_offsets(
-    group: &ConsumerGroupDescription,
-    committed: &BTreeMap<TopicPartition, Option<OffsetAndMetadata>>,
-    end_offsets: &BTreeMap<TopicPartition, i64>,
-    kafkas_order: bool,
-) -> GroupOffsets {
-    let row = |partition: &TopicPartition, member: Option<&MemberDescription>| {
-        let offset = committed.get(partition).and_then(Option::as_ref);
-        let current_offset = offset.map(|offset| offset.offset);
-        let log_end_offset = end_offsets.get(partition).copied();
-        PartitionOffsets {
-            topic: Some(partition.topic.clone()),
-            partition: Some(partition.partition),
-            leader_epoch: offset.and_then(|offset| offset.leader_epoch),
-            current_offset,
-            log_end_offset,
-            lag: current_offset.zip(log_end_offset).map(|(current, end)| end - current),
-            consumer_id: member.map(|member| member.member_id.clone()),
-            host: member.map(|member| member.host.clone()),
-            client_id: member.map(|member| member.client_id.clone()),
-        }
-    };
-    let mut members: Vec<&MemberDescription> = group.members.iter().filter(|member| !member.assignment.is_empty()).collect();
-    // Kafka's tool prints the member with the most partitions first.
-    members.sort_by_key(|member| std::cmp::Reverse(member.assignment.len()));
-    let mut partitions: Vec<PartitionOffsets> =
-        members.iter().flat_map(|member| member.assignment.iter().map(|partition| row(partition, Some(member)))).collect();
-    let assigned: BTreeSet<&TopicPartition> = members.iter().flat_map(|member| &member.assignment).collect_set();
-    partitions.extend(committed.keys().filter(|partition| !assigned.contains(partition)).map(|partition| row(partition, None)));
-    if !kafkas_order {
-        partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    }
-    GroupOffsets::new(&group.group_id, group.state.to_string(), partitions)
 }
 
 fn members(group: ConsumerGroupDescription) -> GroupMembers {
@@ -232,22 +141,30 @@ fn comment_on_state(session: &mut Session, group: &str, state: &str, rows: usize
     Ok(rows > 0)
 }
 
-pub(super) fn print_offsets(session: &mut Session, groups: &[GroupOffsets], verbose: bool) -> anyhow::Result<()> {
+pub(super) fn print_offsets(session: &mut Session, groups: &[GroupStatus], verbose: bool) -> anyhow::Result<()> {
+    let kafkas_order = session.compat();
     match session.format() {
-        Format::Json => print_json(session, &groups)?,
+        Format::Json => print_json(session, &groups.iter().map(|group| GroupOffsets::new(group, kafkas_order)).collect::<Vec<_>>())?,
         Format::Table => {
             for (at, group) in groups.iter().enumerate() {
                 let gap = if at > 0 { "\n" } else { "" };
-                let table = rows::offsets_table(group, session.width(), session.color());
+                let table = rows::offsets_table(group, &rows::partitions(group, kafkas_order), session.width(), session.color());
                 write!(session.out, "{gap}{table}")?;
             }
         }
         Format::Plain => {
             for group in groups {
-                if comment_on_state(session, &group.group, &group.state, group.partitions.len())? {
-                    session.out.write_all(rows::offsets_plain(group, verbose).as_bytes())?;
+                if comment_on_state(session, &group.name, group.state.name(), group.partitions.len())? {
+                    session.out.write_all(rows::offsets_plain(&GroupOffsets::new(group, kafkas_order), verbose).as_bytes())?;
                 }
             }
+        }
+    }
+    // Kafka's columns count deleted records as lag, and have no place to say so.
+    for group in groups {
+        let is_shown = group.is_inspected && session.format() != Format::Plain;
+        if let Some(text) = group.deleted_text().filter(|_| !is_shown && !session.quiet()) {
+            session.warn(format_args!("group '{}': {text}", group.name));
         }
     }
     Ok(())
@@ -280,55 +197,4 @@ fn print_states(session: &mut Session, groups: &[rows::GroupState], verbose: boo
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::client::admin::GroupType;
-    use crate::client::metadata::Broker;
-
-    fn member(id: &str, partitions: &[i32]) -> MemberDescription {
-        MemberDescription {
-            member_id: id.into(),
-            group_instance_id: None,
-            rack_id: None,
-            client_id: "c".into(),
-            host: "/h".into(),
-            assignment: partitions.iter().map(|&partition| TopicPartition::new("t", partition)).collect(),
-            target_assignment: None,
-            member_epoch: None,
-            upgraded: None,
-        }
-    }
-
-    #[test]
-    fn rows_are_of_members_first_only_where_kafkas_order_is_asked_for() {
-        let group = ConsumerGroupDescription {
-            group_id: "g".into(),
-            is_simple_consumer_group: false,
-            members: vec![member("few", &[0]), member("many", &[2, 3]), member("idle", &[])],
-            partition_assignor: "range".into(),
-            type_: GroupType::Classic,
-            state: GroupState::Stable,
-            coordinator: Broker { id: 1, host: "h".into(), port: 1, rack: None },
-            authorized_operations: None,
-            group_epoch: None,
-            target_assignment_epoch: None,
-        };
-        let at = |offset| Some(OffsetAndMetadata { offset, leader_epoch: Some(4), metadata: String::new() });
-        let committed = [(TopicPartition::new("t", 1), at(5)), (TopicPartition::new("t", 2), at(7))].into();
-        let ends: BTreeMap<TopicPartition, i64> = (0..4).map(|partition| (TopicPartition::new("t", partition), 10)).collect();
-        let order = |kafkas| {
-            let offsets = group_offsets(&group, &committed, &ends, kafkas);
-            assert_eq!((offsets.total_lag, offsets.lag_is_partial), (Some(8), true));
-            offsets.partitions.iter().filter_map(|row| row.partition).collect::<Vec<_>>()
-        };
-        assert_eq!(order(true), [2, 3, 0, 1]);
-        assert_eq!(order(false), [0, 1, 2, 3]);
-        let rows = group_offsets(&group, &committed, &ends, false).partitions;
-        assert_eq!((rows[0].current_offset, rows[0].lag), (None, None));
-        assert_eq!((rows[1].consumer_id.as_deref(), rows[1].lag, rows[1].leader_epoch), (None, Some(5), Some(4)));
-        assert_eq!(rows[2].consumer_id.as_deref(), Some("many"));
-    }
 }

@@ -8,19 +8,19 @@
 
 mod delete;
 mod describe;
+mod lag_check;
 mod options;
 mod regex_check;
 mod reset;
 mod rows;
+mod selection;
 mod watch;
 
 use std::io::Write;
 
-pub(crate) use describe::offsets as group_offsets;
+use lag_check::Limits;
 use options::Action;
-pub(crate) use rows::GroupOffsets;
 use serde_json::json;
-pub(crate) use watch::{History, Meter, eta_text};
 
 use super::args::Options;
 use super::exit::{Exit, Usage};
@@ -38,11 +38,17 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if action == Action::ValidateRegex {
         return validate_regex(session, options);
     }
-    let result = work(session, action, options);
-    group_tools::conclude(session, Kind::Consumer, Exit::SUCCESS, result)
+    let limits = Limits::read(options)?;
+    match work(session, action, options, limits) {
+        Err(error) if limits.is_some() && !error.is::<Usage>() => {
+            session.report(&error);
+            Ok(lag_check::UNKNOWN)
+        }
+        result => group_tools::conclude(session, Kind::Consumer, Exit::SUCCESS, result),
+    }
 }
 
-fn work(session: &mut Session, action: Action, options: &Options) -> anyhow::Result<Exit> {
+fn work(session: &mut Session, action: Action, options: &Options, limits: Option<Limits>) -> anyhow::Result<Exit> {
     let filter = if action == Action::List { Some(list_filter(options)?) } else { None };
     let target = if action == Action::ResetOffsets { Target::read(session, options)? } else { None };
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
@@ -52,9 +58,13 @@ fn work(session: &mut Session, action: Action, options: &Options) -> anyhow::Res
     let result = runtime.block_on(async {
         let admin = group_tools::connection::connect(session, options, &config, Kind::Consumer).await?;
         let _printing = session.tell_of_lost_brokers(admin.cluster());
+        if action == Action::Describe {
+            check_topics(session, options, &admin).await?;
+        }
         match action {
             Action::List => list(session, options, &admin, filter.unwrap_or_default()).await,
             Action::Describe if options.has("watch") => watch::run(session, options, &admin).await,
+            Action::Describe if selection::asks_for_status(options) => lag_check::run(session, options, &admin, limits).await,
             Action::Describe => describe::run(session, options, &admin).await,
             Action::Delete => delete::groups(session, options, &admin, &servers).await,
             Action::DeleteOffsets => delete::offsets(session, options, &admin).await,
@@ -66,6 +76,16 @@ fn work(session: &mut Session, action: Action, options: &Options) -> anyhow::Res
     // immediately.
     runtime.shutdown_background();
     result
+}
+
+/// Fails for a misspelled topic, which would otherwise look like one that no group reads.
+async fn check_topics(session: &Session, options: &Options, admin: &Admin) -> anyhow::Result<()> {
+    for topic in options.values("topic") {
+        if let Some(Err(error)) = admin.describe_topics(&[topic.to_owned()]).await.remove(topic) {
+            return Err(group_tools::partitions::no_such_topic(session, admin, topic, error).await);
+        }
+    }
+    Ok(())
 }
 
 fn validate_regex(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {

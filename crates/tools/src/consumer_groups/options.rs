@@ -4,6 +4,7 @@
 
 use clap::Command;
 
+use super::selection::STATUS_FLAGS;
 use crate::args::{self, Options, connection_args, flag, optional_value, value};
 use crate::exit::Usage;
 use crate::group_tools::arguments::{at_most_one_of, check_describe, need_groups, need_servers, one_action};
@@ -12,45 +13,61 @@ use crate::session::Session;
 
 pub(crate) fn command() -> Command {
     let command = args::command("kafka-consumer-groups", "List, describe and delete consumer groups, and reset their offsets")
+        .long_about(
+            "List, describe and delete consumer groups, and reset their offsets.\n\n\
+             On a terminal, --describe shows each group's lag in records and in time. It also reports records that were deleted \
+             unread, a transaction that blocks the group, and applications that commit without joining it. A pipe gets the columns \
+             of Apache Kafka's tool. A reset only previews the new offsets unless you add --execute.",
+        )
         .args(connection_args())
         .arg(value("timeout", "MS", "The most time a call may take, in milliseconds [default: 30000]").help_heading("Connection"))
         .next_help_heading("Actions")
         .args([
             flag("list", "List the groups"),
-            flag("describe", "Show a group's offsets and lag (or its --members, or its --state)"),
-            flag("delete", "Delete groups, with all their offsets"),
-            flag("reset-offsets", "Set a group's offsets; the group must have no members"),
-            flag("delete-offsets", "Delete a group's offsets for the topics that --topic names"),
-            value("validate-regex", "REGEX", "Say whether an expression is valid for subscriptions (RE2's syntax); needs no cluster"),
+            flag("describe", "Show a group's offsets and lag"),
+            flag("delete", "Delete groups and their offsets"),
+            flag("reset-offsets", "Set the offsets of a group without members"),
+            flag("delete-offsets", "Delete a group's offsets for --topic"),
+            value("validate-regex", "REGEX", "Check a subscription pattern (RE2 syntax)"),
         ])
         .next_help_heading("Groups and topics")
         .args([
-            value("group", "GROUP", "The group; may be repeated"),
-            flag("all-groups", "All groups"),
-            value(
-                "topic",
-                "TOPIC",
-                "The topic; may be repeated. With --reset-offsets and --delete-offsets also TOPIC:0,1,2 for some partitions",
-            ),
-            flag("all-topics", "With --reset-offsets: all topics that the group has offsets for"),
+            value("group", "GROUP", "Consumer group (repeatable)"),
+            flag("all-groups", "Select all groups"),
+            value("topic", "TOPIC", "Topic, or TOPIC:0,1,2 (repeatable)"),
+            flag("all-topics", "With --reset-offsets: all topics of the group"),
         ])
         .next_help_heading("List and describe")
         .args([
-            flag("offsets", "With --describe: offsets and lag of each partition (the default)"),
-            flag("members", "With --describe: the members and how many partitions each has"),
-            optional_value("state", "STATE,...", "With --describe: the group's state. With --list: show states, or only groups in these"),
-            optional_value("type", "TYPE,...", "With --list: show types, or only groups of these (classic, consumer)"),
-            flag("verbose", "With --describe: more columns (epochs, assignments)"),
-            optional_value("watch", "SECONDS", "With --describe: show it again every so often, with rates [default: 2]").long_help(
-                "With --describe: show lag, the rate at which it shrinks and the time to catch up, again and again until Ctrl-C. \
-                 A terminal shows the largest lag first, counts the groups that have caught up, and q ends it too; in a pipe there \
-                 is one block (with --output json one line) each time [default: 2]",
+            flag("offsets", "With --describe: show offsets and lag (default)"),
+            flag("members", "With --describe: show the members"),
+            optional_value("state", "STATE,...", "Show the state; with --list, also filter by it"),
+            optional_value("type", "TYPE,...", "With --list: show or filter by type (classic, consumer)"),
+            flag("verbose", "With --describe: add epochs and assignments"),
+            optional_value("watch", "SECONDS", "With --describe: refresh, with rates [default: 2]").long_help(
+                "Refresh the lag at this interval until you press q or Ctrl-C, with rates and the time to catch up. A terminal shows \
+                 the largest lag first. A pipe gets one block, or one line of JSON, for each refresh [default: 2]",
             ),
         ])
+        .next_help_heading("Check the lag")
+        .args([
+            flag("status", "Print the status in a pipe too").long_help(
+                "Print each group's status in a pipe too, instead of Kafka's columns, and add it to JSON. This includes share groups \
+                 and streams groups. The other options of this section imply it",
+            ),
+            value("max", "N", "Exit with 1 if a group's lag exceeds N").long_help(
+                "Exit with 1 if a group's total lag exceeds N records, and with 3 if the lag cannot be determined. Records that were \
+                 deleted unread count as lag",
+            ),
+            value("max-age", "DURATION", "Exit with 1 if an unread record is older")
+                .long_help("Exit with 1 if an unread record is older than this, such as 5m, and with 3 if its age cannot be determined"),
+            value("wait", "DURATION", "Wait this long for the lag to meet the limits")
+                .long_help("Check every second, for up to this long, until the lag meets --max and --max-age. Alone, it implies --max 0"),
+        ])
         .next_help_heading("Reset offsets")
-        .args([flag("dry-run", "Only show what would be done (the default of --reset-offsets)"), flag("execute", "Do it")])
+        .args([flag("dry-run", "Preview the change (the default for a reset)"), flag("execute", "Apply the reset")])
         .args(reset_flags::all())
-        .arg(value("from-group", "GROUP", "To the offsets that this other group has committed"))
+        .arg(value("from-group", "GROUP", "Copy the offsets of another group"))
         .after_help(
             "Examples:\n  \
              kafka-consumer-groups --bootstrap-server localhost:9092 --describe --group readers\n  \
@@ -98,6 +115,11 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
     options.only_with("type", &["list"])?;
     options.only_with("from-group", &["reset-offsets"])?;
     options.only_with("watch", &["describe"])?;
+    for name in STATUS_FLAGS {
+        options.only_with(name, &["describe"])?;
+        options.conflict(name, &["members", "state"])?;
+    }
+    options.conflict("watch", &["max", "max-age", "wait"])?;
     if !options.has("validate-regex") {
         need_servers(session, options)?;
     }
@@ -129,7 +151,7 @@ pub(super) fn check(session: &mut Session, options: &Options) -> Result<Action, 
     }
     options.conflict("group", &["all-groups"])?;
     options.conflict("group", &["list"])?;
-    options.conflict("topic", &["list", "describe"])?;
+    options.conflict("topic", if options.is_short() { &["list"] } else { &["list", "describe"] })?;
     let Some(action) = one_action(options, &ACTIONS) else {
         let names: Vec<String> = ACTIONS.iter().map(|(name, _)| format!("--{name}")).collect();
         return Err(Usage(format!("Command must include exactly one action: {}", names.join(", "))));

@@ -12,12 +12,13 @@ use crate::args::Options;
 use crate::client::admin::{Admin, GroupState, OffsetAndMetadata};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage};
+use crate::group_status::reset_warnings;
 use crate::group_tools::partitions::{check_partitions, named_partitions};
+use crate::group_tools::reset_report::{OldOffsets, is_explained};
 use crate::group_tools::resets::{self, NewOffsets};
 use crate::group_tools::target::{Committed, Target, check_whole, committed, new_offsets};
 use crate::group_tools::{Kind, explain, group_ids, other_group, stop_members};
 use crate::java_exception;
-use crate::output::{Format, print_json};
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
 
@@ -35,11 +36,12 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     }
     let mut exit = Exit::SUCCESS;
     let mut new_offsets: BTreeMap<String, NewOffsets> = BTreeMap::new();
+    let (is_explained, mut old_offsets, mut existing) = (is_explained(session, options), OldOffsets::default(), Vec::new());
     // A group that does not exist has no topics, so its reset would succeed and do nothing.
     let must_exist = options.is_short() && options.has("all-topics") && !options.has("from-group") && !options.has("from-file");
     let described = session.with_progress("Describing groups", admin.describe_consumer_groups(&ids)).await;
     for (id, description) in described {
-        match description {
+        let group = match description {
             Ok(group) if !matches!(group.state, GroupState::Empty | GroupState::Dead) => {
                 let state = group.state;
                 let text = format!("Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}.");
@@ -59,46 +61,52 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
                 exit = session.report(&explain(admin, Kind::Consumer, &id, error).await);
                 continue;
             }
-            _ => {}
-        }
+            description => description.ok().filter(|group| group.state != GroupState::Dead),
+        };
         let offsets = prepare(session, options, admin, &id, target.as_ref()).await?;
+        match group {
+            _ if !is_explained || offsets.is_empty() => {}
+            Some(group) => {
+                old_offsets.record(&id, committed(admin, &id).await?, &offsets);
+                existing.push(group);
+            }
+            None if session.quiet() => {}
+            None => {
+                let missing = explain(admin, Kind::Consumer, &id, ErrorCode::GroupIdNotFound.into()).await;
+                session.warn(format_args!("this reset creates a new group, because {missing}"));
+            }
+        }
         // Kafka's tool changes each group before it looks at the next.
         if execute && session.compat() {
             commit(admin, &id, &offsets).await?;
         }
         new_offsets.insert(id, offsets);
     }
+    if !options.has("export") || execute {
+        reset_warnings(admin, existing).await.iter().for_each(|warning| session.warn(warning));
+    }
     if execute && !session.compat() {
         check_whole(options, exit, new_offsets.len())?;
-        for (id, offsets) in &new_offsets {
-            commit(admin, id, offsets).await?;
+        for (done, (id, offsets)) in new_offsets.iter().enumerate() {
+            if let Err(error) = commit(admin, id, offsets).await {
+                // The groups before this one have their new offsets.
+                old_offsets.explain(session, options, &new_offsets.clone().into_iter().take(done).collect_map(), true);
+                return Err(error);
+            }
         }
     }
+    let printed = old_offsets.print(session, options, &new_offsets, resets::reset_plain);
+    old_offsets.explain(session, options, &new_offsets, execute);
     if !execute && !options.has("dry-run") && !new_offsets.is_empty() && !session.compat() {
         session.warn("this is a dry run; add --execute to change the offsets");
     }
-    print(session, options, &new_offsets)?;
-    Ok(exit)
+    printed.map(|()| exit)
 }
 
 async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Result<()> {
     let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
         offsets.iter().map(|(partition, &offset)| (partition.clone(), OffsetAndMetadata { offset, ..Default::default() })).collect_map();
     java_exception::check_altered(admin.alter_group_offsets(group, &offsets).await)
-}
-
-fn print(session: &mut Session, options: &Options, offsets: &BTreeMap<String, NewOffsets>) -> anyhow::Result<()> {
-    if options.has("export") {
-        let csv = resets::reset_csv(offsets, options.values("group").len() == 1, session.compat());
-        session.out.write_all(csv.as_bytes())?;
-        return Ok(());
-    }
-    match session.format() {
-        Format::Json => print_json(session, &resets::reset_rows(offsets))?,
-        Format::Table => resets::reset_table(offsets).print(session)?,
-        Format::Plain => session.out.write_all(resets::reset_plain(offsets).as_bytes())?,
-    }
-    Ok(())
 }
 
 /// Calculates the new offsets of one group.

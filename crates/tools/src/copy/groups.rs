@@ -9,12 +9,10 @@ use ottla_record_tools::relay::{GroupOffset, GroupOffsets, Notes, Topic, TopicSi
 use ottla_wire::internal::Collect;
 
 use crate::client::admin::{Admin, GroupType, ListGroupsFilter, OffsetAndMetadata};
+use crate::client::internal::offsets_of_groups;
 use crate::exit::{Failure, one_line};
-use crate::group_tools::other_group::{Offsets, all_offsets};
+use crate::group_tools::other_group::{Offsets, complete};
 use crate::group_tools::stop_members;
-
-/// The number of groups whose offsets are asked for at a time.
-const AT_ONCE: usize = 64;
 
 /// Why groups get no offsets, by group.
 pub(super) type Skipped = BTreeMap<String, String>;
@@ -22,16 +20,10 @@ pub(super) type Skipped = BTreeMap<String, String>;
 /// Returns by topic the offsets that these groups have, without the groups that have none.
 async fn read(admin: &Admin, groups: &[String], is_wanted: &dyn Fn(&str) -> bool) -> anyhow::Result<BTreeMap<String, GroupOffsets>> {
     let mut found: BTreeMap<String, GroupOffsets> = BTreeMap::new();
-    for groups in groups.chunks(AT_ONCE) {
-        let ask = |group: &String| {
-            let (admin, group) = (admin.clone(), group.clone());
-            tokio::spawn(async move { all_offsets(&admin, &group).await })
-        };
-        for (group, asked) in groups.iter().zip(groups.iter().map(ask).collect::<Vec<_>>()) {
-            for (partition, committed) in asked.await??.into_iter().filter(|(partition, _)| is_wanted(&partition.topic)) {
-                let offset = GroupOffset { offset: committed.offset, metadata: committed.metadata };
-                found.entry(partition.topic).or_default().entry(group.clone()).or_default().insert(partition.partition, offset);
-            }
+    for (group, listed) in offsets_of_groups(admin, groups).await {
+        for (partition, committed) in complete(&group, listed)?.into_iter().filter(|(partition, _)| is_wanted(&partition.topic)) {
+            let offset = GroupOffset { offset: committed.offset, metadata: committed.metadata };
+            found.entry(partition.topic).or_default().entry(group.clone()).or_default().insert(partition.partition, offset);
         }
     }
     Ok(found)

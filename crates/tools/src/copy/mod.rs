@@ -14,6 +14,7 @@ mod jobs;
 mod options;
 mod origin;
 mod plan;
+mod renumbering;
 mod running;
 mod selection;
 mod sides;

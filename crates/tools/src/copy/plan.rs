@@ -40,6 +40,7 @@ pub(super) struct Plan {
     pub(super) awaits_groups: bool,
     /// The offsets that the source has deleted before they were copied, each with its partition.
     pub(super) gaps: Vec<(i32, Range<i64>)>,
+    pub(super) warns_of_renumbering: bool,
     pub(super) warnings: Vec<String>,
 }
 

@@ -11,6 +11,7 @@ use super::configs::{self, Configs, TIMESTAMP_TYPE};
 use super::groups;
 use super::origin::Origin;
 use super::plan::Plan;
+use super::renumbering;
 use super::running::{self, LateSignals, Outcome};
 use super::sides::Side;
 use super::target::{self, Draft};
@@ -187,6 +188,10 @@ impl Target {
                 plan.skipped.extend(std::mem::take(&mut plan.groups).into_keys().map(|group| (group, reason.to_owned())));
             }
         }
+        let ends = if let State::Unused(_, ends) = &self.state { ends.as_slice() } else { &[] };
+        let renumbering = renumbering::predict(origin, self.sink(), ends).await;
+        plan.warns_of_renumbering = renumbering.is_some();
+        plan.warnings.extend(renumbering);
         Ok(plan)
     }
 
@@ -307,6 +312,11 @@ pub(super) async fn copy(
             return Ok(Outcome::Interrupted(exit));
         }
     };
+    if !plan.warns_of_renumbering && renumbering::has_happened(&sink) {
+        let warning = renumbering::warning(origin, "differ from the source's").await;
+        session.warn(format_args!("{name}: {warning}"));
+        plan.warnings.push(warning);
+    }
     // The plan has promised these groups their offsets.
     let exit = if skipped.is_empty() && refused.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
     plan.skipped.extend(skipped.into_iter().chain(refused));

@@ -13,6 +13,7 @@ pub(crate) mod other_group;
 pub(crate) mod partitions;
 mod plan_file;
 pub(crate) mod reset_flags;
+pub(crate) mod reset_report;
 pub(crate) mod resets;
 pub(crate) mod target;
 

@@ -7,7 +7,8 @@ use anyhow::Context;
 use super::partitions::named_partitions;
 use super::{Kind, explain};
 use crate::args::Options;
-use crate::client::admin::{Admin, OffsetAndMetadata};
+use crate::client::ClientError;
+use crate::client::admin::{Admin, OffsetAndMetadata, Results};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::Failure;
 use crate::protocol::error_code::ErrorCode;
@@ -15,11 +16,18 @@ use crate::session::Session;
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
-/// Returns all offsets of a group, which are none if it does not exist. Fails if one of them cannot
-/// be read, because a copy without it would look complete.
+/// Returns all offsets of a group, which are none if it does not exist.
 pub(crate) async fn all_offsets(admin: &Admin, group: &str) -> anyhow::Result<Offsets> {
+    complete(group, admin.list_group_offsets(group, None, false).await)
+}
+
+/// Fails if one of a group's offsets could not be read, because a copy without it would look complete.
+pub(crate) fn complete(
+    group: &str,
+    listed: Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError>,
+) -> anyhow::Result<Offsets> {
     let unreadable = || format!("cannot read the offsets of group '{group}'");
-    let listed = match admin.list_group_offsets(group, None, false).await {
+    let listed = match listed {
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
         listed => listed.with_context(unreadable)?,
     };

@@ -10,7 +10,7 @@ pub(crate) fn all() -> [Arg; 9] {
         export(),
         to_earliest(),
         to_latest(),
-        flag("to-current", "To the offset committed now"),
+        flag("to-current", "Keep the committed offsets"),
         to_offset(),
         shift_by(),
         to_datetime(),
@@ -20,36 +20,37 @@ pub(crate) fn all() -> [Arg; 9] {
 }
 
 pub(crate) fn export() -> Arg {
-    flag("export", "Print the new offsets as CSV, which --from-file reads")
+    flag("export", "Print the new offsets as CSV for --from-file")
 }
 
 pub(crate) fn to_earliest() -> Arg {
-    flag("to-earliest", "To the first offset there is")
+    flag("to-earliest", "Reset to the earliest offset")
 }
 
 pub(crate) fn to_latest() -> Arg {
-    flag("to-latest", "To the end")
+    flag("to-latest", "Reset to the latest offset")
 }
 
 pub(crate) fn to_offset() -> Arg {
-    value("to-offset", "OFFSET", "To this offset")
+    value("to-offset", "OFFSET", "Reset to this offset")
 }
 
 pub(crate) fn shift_by() -> Arg {
-    value("shift-by", "N", "By so many offsets forward, or back when negative")
+    value("shift-by", "N", "Move by N offsets; a negative N rewinds")
 }
 
 pub(crate) fn to_datetime() -> Arg {
-    value("to-datetime", "TIME", "To the first record since a moment").long_help(
-        "To the first record since a moment: 2026-01-31T08:30:00.000, UTC unless it ends in an offset such as +02:00. \
-         Seconds and their fraction may be left out, the time of day too; -2h is two hours ago",
+    value("to-datetime", "TIME", "Reset to the first record since this time").long_help(
+        "Reset to the first record at or after this time, such as 2026-01-31, 2026-01-31T08:30 or -2h (two hours ago). \
+         The time is in UTC unless it ends with an offset such as +02:00",
     )
 }
 
 pub(crate) fn by_duration() -> Arg {
-    value("by-duration", "DURATION", "To the first record since so long ago: P1DT2H3M4S")
+    value("by-duration", "DURATION", "Reset to this long ago, such as 2h or PT2H")
 }
 
 pub(crate) fn from_file() -> Arg {
-    file("from-file", "To the offsets in a CSV file: lines of TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET")
+    file("from-file", "Reset to the offsets in a CSV file")
+        .long_help("Reset to the offsets in a CSV file with lines of TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET")
 }

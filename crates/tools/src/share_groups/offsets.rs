@@ -15,6 +15,7 @@ use crate::client::admin::{Admin, GroupState, OffsetAndMetadata, Results};
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
+use crate::group_tools::reset_report::{OldOffsets, is_explained};
 use crate::group_tools::resets::{self, NewOffsets};
 use crate::group_tools::target::{Committed, Target, new_offsets};
 use crate::group_tools::{Kind, explain, stop_members};
@@ -51,19 +52,19 @@ pub(super) async fn reset(session: &mut Session, options: &Options, admin: &Admi
     target.groups(session, options, admin, vec![group.clone()]).await?;
     let current = if target.needs_committed() { start_offsets(admin, &group, &partitions).await? } else { Committed::new() };
     let offsets = new_offsets(session, admin, &group, &partitions, &target, &current).await?;
+    let mut old_offsets = OldOffsets::default();
+    if is_explained(session, options)
+        && let Ok(old) = start_offsets(admin, &group, &offsets.keys().cloned().collect()).await
+    {
+        old_offsets.record(&group, old, &offsets);
+    }
     if !options.has("dry-run") {
         java_exception::check_altered(admin.alter_share_group_offsets(&group, &offsets).await)?;
     }
     let offsets: BTreeMap<String, NewOffsets> = [(group, offsets)].into();
-    match session.format() {
-        _ if options.has("export") => {
-            let csv = resets::reset_csv(&offsets, true, session.compat());
-            session.out.write_all(csv.as_bytes())?;
-        }
-        Format::Json => print_json(session, &resets::reset_rows(&offsets))?,
-        Format::Table => resets::reset_table(&offsets).print(session)?,
-        Format::Plain => session.out.write_all(resets::reset_plain(&offsets).as_bytes())?,
-    }
+    old_offsets.print(session, options, &offsets, resets::reset_plain)?;
+    // A reset discards the acknowledgements after the start offset, so it cannot be undone.
+    old_offsets.explain(session, options, &offsets, false);
     Ok(Exit::SUCCESS)
 }
 

@@ -2,7 +2,7 @@
 
 use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
-use crate::args::flag;
+use crate::args::{flag, value};
 use crate::exit::Usage;
 
 const GROUPS: Operand = Operand { names: Names::Group, usage: "GROUP...", help: "The consumer groups" };
@@ -11,7 +11,7 @@ const GROUP: Operand = Operand { names: Names::Group, usage: "GROUP", help: "The
 pub(super) const LIST: Short = Short {
     nouns: &["groups", "group"],
     verbs: &["list", "ls"],
-    about: "List the groups of every type",
+    about: "List groups of all types",
     operands: &[],
     tool: &crate::groups::TOOL,
     action: Some("list"),
@@ -24,14 +24,14 @@ pub(super) const LIST: Short = Short {
 
 pub(super) const DESCRIBE: Short = Short {
     verbs: &["describe", "show", "get"],
-    about: "Show the offsets and the lag of consumer groups, or their members or state",
+    about: "Show the lag, members or state of consumer groups",
     operands: &[GROUPS],
     tool: &crate::consumer_groups::TOOL,
     action: Some("describe"),
-    flags: Flags::Only(&["group", "all-groups", "offsets", "members", "verbose", "watch"]),
+    flags: Flags::Only(&["group", "all-groups", "offsets", "members", "verbose", "watch", "status"]),
     // The tool's flag would take a group after it as its value.
-    own_flags: || vec![flag("state", "The state of each group").help_heading("List and describe")],
-    letters: &[('w', "watch"), ('v', "verbose")],
+    own_flags: || vec![flag("state", "Show the state of each group").help_heading("List and describe")],
+    letters: &[('g', "group"), ('w', "watch"), ('v', "verbose")],
     examples: &[("readers", "--describe --group readers"), ("readers --state", "--describe --group readers --state")],
     translate: |sentence| {
         watched(sentence)?;
@@ -42,12 +42,12 @@ pub(super) const DESCRIBE: Short = Short {
 
 pub(super) const RESET: Short = Short {
     verbs: &["reset", "seek", "reset-offsets"],
-    about: "Set a group's offsets, for all its topics unless -t names some; only --execute changes them",
+    about: "Preview new offsets for a group, and apply them with --execute",
     operands: &[GROUP],
     action: Some("reset-offsets"),
     flags: Flags::Only(&["Groups and topics", "Reset offsets"]),
     own_flags: Vec::new,
-    letters: &[('t', "topic")],
+    letters: &[('g', "group"), ('t', "topic")],
     examples: &[
         ("readers --to-earliest", "--reset-offsets --group readers --all-topics --to-earliest"),
         ("readers -t orders --to-datetime -2h --execute", "--reset-offsets --group readers --topic orders --to-datetime -2h --execute"),
@@ -79,7 +79,7 @@ pub(super) const DELETE: Short = Short {
 
 pub(super) const DELETE_OFFSETS: Short = Short {
     verbs: &["delete-offsets"],
-    about: "Delete a group's offsets for the topics that -t names",
+    about: "Delete a group's offsets for some topics",
     operands: &[Operand { help: "The consumer group", ..GROUP }],
     action: Some("delete-offsets"),
     flags: Flags::Only(&["group", "topic", "dry-run"]),
@@ -94,11 +94,16 @@ pub(super) const DELETE_OFFSETS: Short = Short {
 pub(super) const LAG: Short = Short {
     nouns: &["lag"],
     verbs: &[],
-    about: "Show how far consumer groups are behind",
+    about: "Show or check the lag of consumer groups",
     operands: &[Operand { usage: "[GROUP]...", help: "The consumer groups [default: all]", ..GROUPS }],
-    flags: Flags::Only(&["group", "all-groups", "verbose", "watch"]),
-    own_flags: Vec::new,
-    examples: &[("readers", "--describe --group readers"), ("--watch", "--describe --all-groups --watch")],
+    flags: Flags::Only(&["group", "all-groups", "verbose", "watch", "Check the lag"]),
+    own_flags: || vec![value("topic", "TOPIC", "Show only this topic's groups and lag").help_heading("Groups and topics")],
+    letters: &[('g', "group"), ('t', "topic"), ('w', "watch"), ('v', "verbose")],
+    examples: &[
+        ("readers", "--describe --group readers"),
+        ("readers --max 1000 --max-age 5m", "--describe --group readers --max 1000 --max-age 5m"),
+        ("--watch", "--describe --all-groups --watch"),
+    ],
     translate: |sentence| {
         watched(sentence)?;
         if !sentence.has("group") {

@@ -16,11 +16,11 @@ use crate::client::admin::{Admin, GroupState, OffsetAndMetadata, StreamsGroupDes
 use crate::common::topic_partition::TopicPartition;
 use crate::exit::{Exit, Failure, Usage};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
-use crate::group_tools::resets::{self, NewOffsets};
+use crate::group_tools::reset_report::{OldOffsets, is_explained};
+use crate::group_tools::resets::NewOffsets;
 use crate::group_tools::target::{Committed, Target, check_whole, committed, new_offsets};
 use crate::group_tools::{Kind, explain, group_ids, stop_members};
 use crate::java_exception;
-use crate::output::{Format, print_json};
 use crate::protocol::error_code::ErrorCode;
 use crate::session::Session;
 
@@ -33,6 +33,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     let described = session.with_progress("Describing groups", admin.describe_streams_groups(&ids)).await;
     let mut exit = Exit::SUCCESS;
     let mut all_offsets: BTreeMap<String, NewOffsets> = BTreeMap::new();
+    let mut old_offsets = OldOffsets::default();
     let mut internal_topics = InternalTopics::new();
     for (id, description) in described {
         let description = match description {
@@ -65,8 +66,13 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
             };
             internal_topics.insert(id.clone(), topics);
         }
+        if is_explained(session, options) {
+            old_offsets.record(&id, committed(admin, &id).await?, &offsets);
+        }
         all_offsets.insert(id, offsets);
     }
+    // Deleted state cannot be restored by resetting the offsets again.
+    let can_undo = execute && internal_topics.values().all(Vec::is_empty);
     if execute {
         check_whole(options, exit, all_offsets.len())?;
         if !confirm(session, options, &all_offsets, &internal_topics)? {
@@ -80,7 +86,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
             }
         }
     }
-    print(session, options, &all_offsets)?;
+    old_offsets.print(session, options, &all_offsets, super::rows::reset_plain)?;
+    old_offsets.explain(session, options, &all_offsets, can_undo);
     Ok(exit)
 }
 
@@ -129,20 +136,6 @@ async fn delete_topics_of_reset(session: &mut Session, admin: &Admin, group: &st
         session.warn(format_args!("{topic}: {error}"));
     }
     Ok(false)
-}
-
-fn print(session: &mut Session, options: &Options, offsets: &BTreeMap<String, NewOffsets>) -> anyhow::Result<()> {
-    if options.has("export") {
-        let csv = resets::reset_csv(offsets, options.values("group").len() == 1, session.compat());
-        session.out.write_all(csv.as_bytes())?;
-        return Ok(());
-    }
-    match session.format() {
-        Format::Json => print_json(session, &resets::reset_rows(offsets))?,
-        Format::Table => resets::reset_table(offsets).print(session)?,
-        Format::Plain => session.out.write_all(super::rows::reset_plain(offsets).as_bytes())?,
-    }
-    Ok(())
 }
 
 /// Calculates the new offsets of one group. `description` may be the error that the group does not

@@ -6,19 +6,18 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
-use crate::client::admin::{Admin, MemberDescription};
-use crate::consumer_groups::{GroupOffsets, group_offsets};
-use crate::exit::one_line;
+use crate::client::admin::Admin;
+use crate::group_status::{Detail, GroupStatus, Tracker, load};
 use crate::group_tools::Kind;
 
 pub(in crate::browse) enum Report {
     Names(Vec<String>),
-    Groups(Vec<(Vec<MemberDescription>, GroupOffsets)>),
+    Groups(Vec<GroupStatus>),
 }
 
 pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiver<Wanted>, reporter: Reporter<Report>) {
     let (mut list_at, mut pause) = (Instant::now(), Duration::ZERO);
-    let mut unlisted = None;
+    let (mut unlisted, mut tracker) = (None, Tracker::new(Detail::Status));
     loop {
         let names = next_wanted(&mut wanted, pause).await;
         let round = Instant::now();
@@ -36,7 +35,8 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
                 }
             }
         }
-        let trouble = if names.is_empty() { None } else { reporter.await_answer(describe(&context.admin, &names, &reporter)).await };
+        let trouble =
+            if names.is_empty() { None } else { reporter.await_answer(describe(&context.admin, &mut tracker, &names, &reporter)).await };
         if let Some(trouble) = trouble.as_ref().or(unlisted.as_ref()) {
             reporter.complain(trouble);
         }
@@ -45,17 +45,18 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
 }
 
 /// Reports the groups that can be described, and returns what is wrong with the others.
-async fn describe(admin: &Admin, names: &[String], reporter: &Reporter<Report>) -> Option<String> {
+async fn describe(admin: &Admin, tracker: &mut Tracker, names: &[String], reporter: &Reporter<Report>) -> Option<String> {
     let (mut groups, mut trouble) = (Vec::new(), None);
     for (name, described) in admin.describe_consumer_groups(names).await {
         match described {
-            Ok(group) => groups.push(group),
+            Ok(group) => groups.push(GroupStatus::from(group)),
             Err(error) => trouble = Some(format!("group '{name}': {error}")),
         }
     }
-    match group_offsets(admin, &groups, false).await {
-        Ok(offsets) => reporter.report(Report::Groups(groups.into_iter().map(|group| group.members).zip(offsets).collect())),
-        Err(error) => trouble = Some(one_line(&error)),
+    if let Err(error) = load::offsets(admin, &mut groups).await {
+        return Some(error.to_string());
     }
+    tracker.sample(admin, &mut groups).await;
+    reporter.report(Report::Groups(groups));
     trouble
 }

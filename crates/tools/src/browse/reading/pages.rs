@@ -14,7 +14,7 @@ use crate::client::admin::OffsetSpec;
 use crate::client::internal::Peek;
 use crate::client::{ErrorCode, TopicPartition};
 use crate::common::uuid::Uuid;
-use crate::consumer_groups::Meter;
+use crate::rate_meter::Meter;
 
 /// The time between two reports of a long scan, and between two looks at a topic that grows.
 const FRAME: Duration = Duration::from_millis(100);

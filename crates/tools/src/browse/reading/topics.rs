@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
 use crate::client::admin::{Admin, IsolationLevel, OffsetSpec};
 use crate::client::{ClientError, TopicPartition};
-use crate::consumer_groups::Meter;
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::MetadataRequest;
+use crate::rate_meter::Meter;
 
 /// How old the sizes may get. Apache Kafka walks through all its logs to tell them.
 const SIZES_LAST: Duration = Duration::from_secs(10);

@@ -6,6 +6,5 @@ mod offsets;
 mod states;
 
 pub(super) use members::{GroupMembers, Member, members_plain, members_table};
-pub(crate) use offsets::GroupOffsets;
-pub(super) use offsets::{PartitionOffsets, offsets_plain, offsets_table};
+pub(super) use offsets::{GroupOffsets, offsets_plain, offsets_table, partitions, status_text};
 pub(super) use states::{GroupState, list_plain, state_plain, state_table};

@@ -5,7 +5,6 @@
 //! one line for each tick. If a broker is gone, the watch reports that, and continues when the
 //! broker is back.
 
-mod rates;
 mod view;
 
 use std::io::Write;
@@ -13,19 +12,14 @@ use std::time::Duration;
 
 use crossterm::event::KeyCode;
 use crossterm::{cursor, queue, terminal};
-pub(crate) use rates::{History, Meter};
 use view::View;
-pub(crate) use view::eta_text;
 
-use super::describe;
-use super::rows::GroupOffsets;
+use super::selection::Selection;
 use crate::args::Options;
-use crate::client::admin::{Admin, GroupState};
+use crate::client::admin::Admin;
 use crate::common::clock::{Clock, SystemClock};
 use crate::exit::{Exit, Usage, one_line};
-use crate::group_tools::{Kind, chosen_ids, explain};
 use crate::output::{Format, print_json};
-use crate::protocol::error_code::ErrorCode;
 use crate::screen::{Event, Screen};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -34,25 +28,26 @@ use crate::time::utc_text;
 
 /// The time after which a tick without an answer is reported. The client tries again for longer
 /// than that.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SLOW_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let interval = interval(options)?;
     let live = session.terminals.stdout && session.format() == Format::Table;
-    let kafkas_way = session.compat();
+    let mut selection = Selection::new(session, options, admin);
     let clock = SystemClock::new();
     let mut signals = Signals::listen()?;
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut screen: Option<Screen> = None;
     let mut view = View::default();
+    view.kafkas_order = session.compat();
     loop {
         let next_tick = async {
             ticks.tick().await;
-            collect(options, admin, kafkas_way).await
+            selection.sample().await
         };
         let mut next_tick = std::pin::pin!(next_tick);
-        let mut patience = std::pin::pin!(tokio::time::sleep(interval + PATIENCE));
+        let mut slow_timer = std::pin::pin!(tokio::time::sleep(interval + SLOW_AFTER));
         let mut is_late = false;
         let collected = loop {
             tokio::select! {
@@ -65,9 +60,9 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
                     Event::Ended(exit) => return Ok(exit),
                 },
                 collected = &mut next_tick => break collected,
-                () = &mut patience, if !is_late => {
+                () = &mut slow_timer, if !is_late => {
                     is_late = true;
-                    let problem = format!("no answer for {} s; still trying", PATIENCE.as_secs());
+                    let problem = format!("no answer for {} s; still trying", SLOW_AFTER.as_secs());
                     if screen.is_some() {
                         view.problem = Some(problem);
                         draw(session, screen.as_ref(), &view, interval)?;
@@ -136,23 +131,4 @@ fn interval(options: &Options) -> Result<Duration, Usage> {
         Ok(seconds) if (0.1..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
         _ => Err(Usage(format!("--watch takes a number of seconds from 0.1 to 86400, not '{text}'"))),
     }
-}
-
-/// Reads the groups' offsets. It shows no spinner, because that would draw over the screen.
-async fn collect(options: &Options, admin: &Admin, kafkas_way: bool) -> anyhow::Result<Vec<GroupOffsets>> {
-    let ids = chosen_ids(options, admin, Kind::Consumer).await?;
-    let mut groups = Vec::new();
-    for (id, described) in admin.describe_consumer_groups(&ids).await {
-        match described {
-            Ok(group) if group.state != GroupState::Dead => groups.push(group),
-            Ok(_) if ids.len() == 1 => return Err(explain(admin, Kind::Consumer, &id, ErrorCode::GroupIdNotFound.into()).await),
-            Err(error) if ids.len() == 1 || !error.is(ErrorCode::GroupIdNotFound) => {
-                return Err(explain(admin, Kind::Consumer, &id, error).await);
-            }
-            // The watch of the other groups continues if one group does not exist yet, or no longer
-            // exists.
-            _ => {}
-        }
-    }
-    describe::offsets(admin, &groups, kafkas_way).await
 }

@@ -2,22 +2,22 @@
 //! for each tick.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_wire::internal::Collect;
 use serde::Serialize;
 
-use super::rates::{History, Meter, Rates, offsets};
 use crate::consumer_groups::rows::{self, GroupOffsets};
-use crate::output::{Cut, MISSING, Table, TableCell, Tone, cut, number, paint, text};
+use crate::group_status::{GroupStatus, Rates, Status, duration_text};
+use crate::output::{Cut, MISSING, Table, TableCell, Tone, cut, number, or_missing, paint, text};
+use crate::rate_meter::Meter;
 
-/// The groups at the last tick, and their history.
+/// The groups at the last tick.
 #[derive(Default)]
 pub(super) struct View {
     time: String,
-    groups: Vec<GroupOffsets>,
-    histories: BTreeMap<String, History>,
+    groups: Vec<GroupStatus>,
+    pub(super) kafkas_order: bool,
     /// Measures the growth of all topics. A topic that several groups read counts only once.
     produced: Meter,
     /// Why the last tick had no result.
@@ -34,18 +34,16 @@ pub(super) struct Tick<'a> {
 #[derive(Serialize)]
 struct TickGroup<'a> {
     #[serde(flatten)]
-    offsets: &'a GroupOffsets,
+    offsets: GroupOffsets<'a>,
     #[serde(flatten)]
     rates: Rates,
 }
 
 impl View {
     /// Stores the groups of a tick. `at_ms` is in milliseconds of the monotonic clock.
-    pub(super) fn update(&mut self, time: String, at_ms: u64, groups: Vec<GroupOffsets>) {
-        for group in &groups {
-            self.histories.entry(group.group.clone()).or_default().add(at_ms, group);
-        }
-        self.produced.add(at_ms, groups.iter().flat_map(|group| offsets(group, |row| row.log_end_offset)).collect_map());
+    pub(super) fn update(&mut self, time: String, at_ms: u64, groups: Vec<GroupStatus>) {
+        let partitions = groups.iter().flat_map(|group| &group.partitions);
+        self.produced.add(at_ms, partitions.filter_map(|(partition, it)| Some((partition.clone(), it.position.log.end?))).collect_map());
         self.time = time;
         self.groups = groups;
         self.problem = None;
@@ -56,31 +54,28 @@ impl View {
         self.time.is_empty()
     }
 
-    fn rates(&self, group: &GroupOffsets) -> Rates {
-        self.histories.get(&group.group).map(History::rates).unwrap_or_default()
-    }
-
     pub(super) fn tick(&self) -> Tick<'_> {
-        Tick { time: &self.time, groups: self.groups.iter().map(|offsets| TickGroup { offsets, rates: self.rates(offsets) }).collect() }
+        let groups = self.groups.iter().map(|it| TickGroup { offsets: GroupOffsets::new(it, self.kafkas_order), rates: it.rates() });
+        Tick { time: &self.time, groups: groups.collect() }
     }
 
     /// Returns the block for one tick in a pipe: comments with the rates, then Kafka's lines.
     pub(super) fn block(&self, verbose: bool) -> String {
         let mut block = format!("# {}\n", self.time);
         for group in &self.groups {
-            let rates = self.rates(group);
+            let rates = group.rates();
             block += &format!(
                 "# {}: {}, lag {}, {} consumed/s, {} produced/s, caught up in {}\n",
-                group.group,
-                group.state,
-                group.lag_text(),
+                group.name,
+                group.label(),
+                group.lag().text(),
                 rate_text(rates.consumed_per_second),
                 rate_text(rates.produced_per_second),
-                eta_text(rates.seconds_to_catch_up)
+                or_missing(&rates.seconds_to_catch_up.map(|seconds| duration_text((seconds * 1000.0) as i64)))
             );
         }
         for group in self.groups.iter().filter(|group| !group.partitions.is_empty()) {
-            block += &rows::offsets_plain(group, verbose);
+            block += &rows::offsets_plain(&GroupOffsets::new(group, self.kafkas_order), verbose);
         }
         block + "\n"
     }
@@ -93,8 +88,9 @@ impl View {
         lines.extend(self.problem.as_ref().map(|problem| paint(&fitted(problem), Tone::Bad, color)));
         lines.push(String::new());
         let single = self.groups.len() == 1;
-        let mut shown: Vec<&GroupOffsets> = self.groups.iter().filter(|group| single || group.total_lag != Some(0)).collect();
-        shown.sort_by_key(|group| (Reverse(group.total_lag), &group.group));
+        let mut shown: Vec<&GroupStatus> =
+            self.groups.iter().filter(|group| single || group.status() != Status::CaughtUp || group.deleted() > 0).collect();
+        shown.sort_by_cached_key(|group| (Reverse(group.lag().total), &group.name));
         if !shown.is_empty() {
             lines.extend(self.totals(&shown).render(width, color).lines().map(str::to_owned));
         }
@@ -104,49 +100,52 @@ impl View {
             caught_up => lines.push(fitted(&format!("{caught_up} groups have caught up"))),
         }
         for group in shown {
-            let mut group = group.clone();
-            group.partitions.retain(|row| single || row.lag != Some(0));
-            group.partitions.sort_by_key(|row| Reverse(row.lag));
+            let mut partitions = rows::partitions(group, self.kafkas_order);
+            partitions.retain(|(_, it)| single || group.lag_in(&it.position) != Some(0));
+            partitions.sort_by_key(|(_, it)| Reverse(group.lag_in(&it.position)));
             lines.push(String::new());
-            lines.extend(rows::offsets_table(&group, width, color).lines().map(str::to_owned));
+            lines.extend(rows::offsets_table(group, &partitions, width, color).lines().map(str::to_owned));
         }
         lines
     }
 
-    fn totals(&self, shown: &[&GroupOffsets]) -> Table {
+    fn totals(&self, shown: &[&GroupStatus]) -> Table {
         let mut table = Table::new([
             text("GROUP").cut(Cut::Middle),
             text("STATE").optional(),
             number("LAG"),
-            number("CONSUMED/S").or("CONS/S"),
-            number("PRODUCED/S").or("PROD/S"),
-            text("CAUGHT UP IN").or("ETA"),
+            number("BEHIND").optional(),
+            number("READ/S"),
+            number("WRITTEN/S").or("WRIT/S"),
+            text("ETA"),
             text("LAG SO FAR").cut(Cut::Front).optional(),
         ]);
         for group in shown {
-            let rates = self.rates(group);
+            let rates = group.rates();
             table.row([
-                TableCell::from(&group.group),
-                group.state.as_str().into(),
-                TableCell::toned(group.lag_text(), rates.tone(group.total_lag)),
+                TableCell::from(&group.name),
+                group.label().into(),
+                TableCell::toned(group.lag().text(), group.tone()),
+                or_missing(&group.lag_ms().map(duration_text)).into(),
                 rate_text(rates.consumed_per_second).into(),
                 rate_text(rates.produced_per_second).into(),
-                eta_text(rates.seconds_to_catch_up).into(),
-                self.histories.get(&group.group).map(History::graph).unwrap_or_default().into(),
+                group.eta_text().into(),
+                group.lag_graph().into(),
             ]);
         }
         if self.groups.len() > 1 {
-            let known: Vec<i64> = self.groups.iter().filter_map(|group| group.total_lag).collect();
-            let is_partial = self.groups.iter().any(|group| group.lag_is_partial);
+            let known: Vec<i64> = self.groups.iter().filter_map(|group| group.lag().total).collect();
+            let is_partial = self.groups.iter().any(|group| group.lag().is_partial);
             let lag = match known.iter().sum::<i64>() {
                 0 if is_partial => MISSING.to_owned(),
                 lag => format!("{lag}{}", if is_partial { "+" } else { "" }),
             };
-            let consumed: Vec<f64> = self.groups.iter().filter_map(|group| self.rates(group).consumed_per_second).collect();
+            let consumed: Vec<f64> = self.groups.iter().filter_map(|group| group.rates().consumed_per_second).collect();
             table.row([
                 TableCell::toned("TOTAL", Tone::Quiet),
                 "".into(),
                 lag.into(),
+                "".into(),
                 rate_text((!consumed.is_empty()).then(|| consumed.iter().sum())).into(),
                 rate_text(self.produced.per_second()).into(),
                 "".into(),
@@ -162,49 +161,24 @@ fn rate_text(rate: Option<f64>) -> String {
     rate.map_or_else(|| MISSING.to_owned(), |rate| format!("{rate:.1}"))
 }
 
-/// Formats the time until a group has caught up: `2h 5m`, `40s`, or a dash if the lag does not
-/// shrink.
-pub(crate) fn eta_text(seconds: Option<f64>) -> String {
-    let Some(seconds) = seconds else { return MISSING.to_owned() };
-    let seconds = seconds.ceil() as u64;
-    match (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60, seconds % 60) {
-        (0, 0, 0, seconds) => format!("{seconds}s"),
-        (0, 0, minutes, seconds) => format!("{minutes}m {seconds}s"),
-        (0, hours, minutes, _) => format!("{hours}h {minutes}m"),
-        (days, hours, ..) => format!("{days}d {hours}h"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consumer_groups::rows::PartitionOffsets;
-
-    #[test]
-    fn times_to_catch_up_are_short() {
-        for (seconds, text) in [(0.2, "1s"), (40.0, "40s"), (65.0, "1m 5s"), (7500.0, "2h 5m"), (180_000.0, "2d 2h")] {
-            assert_eq!(eta_text(Some(seconds)), text);
-        }
-        assert_eq!(eta_text(None), "-");
-    }
+    use crate::client::admin::GroupState;
+    use crate::group_status::tests::{self as samples, sampled};
 
     /// Returns a group that reads the topic `t`, in which each partition ends at `end`.
-    fn group(name: &str, committed: &[Option<i64>], end: i64) -> GroupOffsets {
-        let row = |(partition, &committed): (usize, &Option<i64>)| PartitionOffsets {
-            topic: Some("t".into()),
-            partition: Some(partition as i32),
-            current_offset: committed,
-            log_end_offset: Some(end),
-            lag: committed.map(|committed| end - committed),
-            ..Default::default()
-        };
-        GroupOffsets::new(name, "Stable", committed.iter().enumerate().map(row).collect())
+    fn group(name: &str, committed: &[Option<i64>], end: i64) -> GroupStatus {
+        let mut group = samples::group(name, &committed.iter().map(|committed| (*committed, end)).collect::<Vec<_>>());
+        group.state = GroupState::Stable;
+        group
     }
 
-    fn screen(ticks: &[Vec<GroupOffsets>]) -> String {
+    fn screen(ticks: &[Vec<GroupStatus>]) -> String {
         let mut view = View::default();
-        for (at, groups) in ticks.iter().enumerate() {
-            view.update("NOW".to_owned(), at as u64 * 1000, groups.clone());
+        for (second, groups) in (0..).zip(ticks) {
+            let groups = groups.iter().enumerate().map(|(at, group)| sampled(group.clone(), view.groups.get(at), second)).collect();
+            view.update("NOW".to_owned(), second as u64 * 1000, groups);
         }
         view.screen(Duration::from_secs(2), None, false).join("\n")
     }
@@ -216,10 +190,10 @@ mod tests {
             screen(&[groups(10), groups(14)]),
             "NOW   every 2 s, q ends\n\
              \n\
-             GROUP  STATE   LAG  CONSUMED/S  PRODUCED/S  CAUGHT UP IN  LAG SO FAR\n\
-             c      Stable   12         4.0         8.0  -             ▆█\n\
-             b      Stable    8         0.0         4.0  -             ▅█\n\
-             TOTAL           20         8.0         8.0\n\
+             GROUP  STATE   LAG  BEHIND  READ/S  WRITTEN/S  ETA  LAG SO FAR\n\
+             c      Stable   12       -     4.0        8.0  -    ▆█\n\
+             b      Stable    8       -     0.0        4.0  -    ▅█\n\
+             TOTAL           20             8.0        8.0\n\
              1 group has caught up\n\
              \n\
              c: Stable, lag 12\n\

@@ -1,0 +1,64 @@
+//! Warns if records get other offsets in the target. The offsets of groups are translated, but an
+//! application that stores its own would skip records without an error.
+
+use std::collections::BTreeSet;
+
+use ottla_record_tools::relay::TopicSink;
+
+use super::origin::Origin;
+use crate::args::listed;
+use crate::client::internal::lag::{LogOffsets, NextRecord, Position, Scanner};
+use crate::group_status::GroupStatus;
+
+const NAMED_GROUPS: usize = 5;
+const MAX_LOOKUP_BYTES: usize = 16 << 20;
+
+/// Returns whether a copy that has begun continues at another offset than its source.
+pub(super) fn has_happened(sink: &TopicSink) -> bool {
+    (0..sink.topic.partitions).any(|partition| sink.position(partition).is_some_and(|offset| offset != sink.target_position(partition)))
+}
+
+/// Returns the warning for the plan. `target_ends` are those of an existing topic before the first
+/// run. Gaps in the middle of a partition show only during the copy.
+pub(super) async fn predict(origin: &Origin, sink: Option<&TopicSink>, target_ends: &[i64]) -> Option<String> {
+    let mut new =
+        (0..).zip(&origin.description.partitions).filter(|(partition, _)| sink.is_none_or(|it| it.position(*partition).is_none()));
+    let starts_differ = new.any(|(partition, extent)| extent.start != target_ends.get(partition as usize).copied().unwrap_or(0));
+    if starts_differ || sink.is_some_and(has_happened) || ends_with_marker(origin).await {
+        return Some(warning(origin, "will differ from the source's").await);
+    }
+    let is_compacted = origin.description.config("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+    if is_compacted { Some(warning(origin, "will differ wherever compaction has removed records").await) } else { None }
+}
+
+async fn ends_with_marker(origin: &Origin) -> bool {
+    let Some(topic) = &origin.topic else { return false };
+    let mut last_offsets = Vec::new();
+    for (partition, extent) in (0..).zip(&origin.description.partitions).filter(|(_, extent)| extent.start < extent.end) {
+        let log = LogOffsets { start: Some(extent.start), stable: Some(extent.end), end: Some(extent.end) };
+        last_offsets.push((topic.partition(partition), Position { committed: Some(extent.end - 1), log, ..Position::default() }));
+    }
+    let mut positions: Vec<_> = last_offsets.iter_mut().map(|(partition, position)| (&*partition, position)).collect();
+    let cluster = topic.admin.cluster();
+    Scanner::new(cluster, cluster.call_timeout(), MAX_LOOKUP_BYTES, &mut BTreeSet::new()).find_next_records(&mut positions).await;
+    positions.iter().any(|(_, position)| position.next == NextRecord::Nothing)
+}
+
+pub(super) async fn warning(origin: &Origin, differ: &str) -> String {
+    let mut text = format!(
+        "the offsets in the target {differ}; start an application that stores its own offsets, such as Flink or Spark, \
+         from its group's offsets or from a time, not from its checkpoint"
+    );
+    let Some(topic) = &origin.topic else { return text };
+    let described = topic.admin.describe_consumer_groups(&origin.description.groups.keys().cloned().collect::<Vec<_>>()).await;
+    let groups = described.into_values().flatten().map(GroupStatus::from).filter(GroupStatus::commits_without_members);
+    let mut names: Vec<String> = groups.map(|group| format!("'{}'", group.name)).collect();
+    if names.len() > NAMED_GROUPS {
+        let more = names.split_off(NAMED_GROUPS).len();
+        names.push(format!("{more} more"));
+    }
+    if !names.is_empty() {
+        text += &format!(" (groups that commit without members, as Flink does: {})", listed(names, "and"));
+    }
+    text
+}

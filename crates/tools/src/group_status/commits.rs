@@ -1,0 +1,72 @@
+//! When a group without members has committed. Flink, for example, never joins its group, so its
+//! commits are the only sign that it is running.
+
+/// The shortest time without progress after which a group counts as stalled or stopped.
+pub(super) const MIN_TIMEOUT_MS: i64 = 60_000;
+/// How long a result from the offsets topic is reused.
+const RECHECK_MS: i64 = MIN_TIMEOUT_MS / 2;
+/// The number of commits that show an interval. Fewer may be resets by an operator.
+pub(super) const REGULAR_COMMITS: usize = 3;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Commits {
+    /// The times of the last commits, the oldest first.
+    times: Vec<i64>,
+    /// Whether they were all made while the group had no members.
+    pub(super) are_without_members: bool,
+    /// When the offsets topic was last read for this group.
+    checked_ms: Option<i64>,
+}
+
+impl Commits {
+    /// Adds a commit. One that rewinds the offset is a reset, and starts the history again.
+    pub(super) fn add(&mut self, at_ms: i64, is_rewind: bool) {
+        if is_rewind {
+            self.times.clear();
+        } else if self.times.len() == REGULAR_COMMITS {
+            self.times.remove(0);
+        }
+        self.times.push(at_ms);
+    }
+
+    /// Adds what the offsets topic has, which may reach back less far than the samples.
+    pub(super) fn merge(&mut self, found: Commits, now_ms: i64) {
+        if found.times.len() >= self.times.len() {
+            *self = found;
+        } else if let Some(last) = found.last_ms().filter(|last| Some(*last) > self.last_ms()) {
+            self.add(last, false);
+        }
+        self.checked_ms = Some(now_ms);
+    }
+
+    /// Returns whether the offsets topic can have news. It is not read again for an abandoned group.
+    pub(super) fn needs_check(&self, now_ms: i64) -> bool {
+        let was_recent = |checked: i64| self.last_ms().is_some_and(|last| checked - last < 60 * self.timeout_ms());
+        self.checked_ms.is_none_or(|checked| now_ms - checked >= RECHECK_MS && was_recent(checked))
+    }
+
+    pub(super) fn last_ms(&self) -> Option<i64> {
+        self.times.last().copied()
+    }
+
+    pub(super) fn interval_ms(&self) -> Option<i64> {
+        self.times.windows(2).map(|pair| pair[1] - pair[0]).max().filter(|_| self.times.len() == REGULAR_COMMITS)
+    }
+
+    /// Returns how long the group may go without a commit. Checkpoints can be many minutes apart.
+    pub(super) fn timeout_ms(&self) -> i64 {
+        MIN_TIMEOUT_MS.max(3 * self.interval_ms().unwrap_or(0))
+    }
+
+    /// Returns whether the group has committed regularly, and no longer does.
+    pub(super) fn have_stopped(&self, now_ms: i64) -> bool {
+        self.interval_ms().is_some() && self.last_ms().is_some_and(|last| now_ms - last >= self.timeout_ms())
+    }
+
+    /// Returns whether the commits came at their usual interval when that was last known.
+    pub(super) fn are_on_time(&self, now_ms: i64) -> bool {
+        let Some((last, interval)) = self.last_ms().zip(self.interval_ms()) else { return false };
+        let known_until = self.checked_ms.filter(|checked| now_ms - checked < RECHECK_MS).unwrap_or(now_ms);
+        known_until - last <= 3 * interval && !self.have_stopped(now_ms)
+    }
+}

@@ -1,0 +1,136 @@
+//! The rules that decide a group's status.
+
+use super::commits::MIN_TIMEOUT_MS;
+use super::group::{GroupStatus, PartitionStatus};
+use crate::client::admin::GroupType;
+use crate::client::internal::lag::NextRecord;
+use crate::common::topic_partition::TopicPartition;
+
+/// Readers of a transactional topic wait for short transactions all the time.
+const BLOCKED_AFTER_MS: i64 = 10_000;
+/// A group that has not committed for this long is no longer reported as stopped.
+const ABANDONED_AFTER_MS: i64 = 86_400_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    CaughtUp,
+    /// It has unread records, and members or regular commits.
+    Active,
+    /// It waits for an open transaction.
+    Blocked,
+    /// It is running, but an offset has not moved although there are records to read.
+    Stalled,
+    /// It has unread records and no members, and its regular commits have ended.
+    Stopped,
+    /// It has unread records and no members.
+    Inactive,
+    /// Some of its lag is unknown, or whether its application is running.
+    Unknown,
+}
+
+impl Status {
+    pub fn name(self) -> &'static str {
+        match self {
+            Status::CaughtUp => "caught-up",
+            Status::Active => "active",
+            Status::Blocked => "blocked",
+            Status::Stalled => "stalled",
+            Status::Stopped => "stopped",
+            Status::Inactive => "inactive",
+            Status::Unknown => "unknown",
+        }
+    }
+}
+
+impl PartitionStatus {
+    /// Returns for how long the samples have shown records that the group does not read. Offsets that
+    /// could not be fetched may be transaction markers, so they count only once more have followed.
+    pub(super) fn waited_ms(&self, now_ms: i64) -> Option<i64> {
+        let wait = self.wait?;
+        let has_records = self.position.next != NextRecord::Unknown || self.position.readable_end() > wait.first_end;
+        has_records.then_some(now_ms - wait.since_ms)
+    }
+
+    /// Returns the age of the transaction that blocks the group here.
+    pub(super) fn transaction_age_ms(&self, now_ms: i64) -> Option<i64> {
+        let start_ms = self.transaction.as_ref().and_then(|transaction| transaction.start_ms);
+        start_ms.map(|start_ms| (now_ms - start_ms).max(0)).or_else(|| self.position.lag_ms(now_ms))
+    }
+}
+
+impl GroupStatus {
+    /// Returns whether the group's offsets come from an application that does not join it.
+    pub fn commits_without_members(&self) -> bool {
+        self.members().is_empty() && ((self.kind == GroupType::Classic && self.protocol.is_empty()) || self.commits.are_without_members)
+    }
+
+    /// Returns whether such an application is known to be running.
+    pub(super) fn runs_without_members(&self) -> bool {
+        self.commits_without_members() && self.commits.are_on_time(self.sampled_ms)
+    }
+
+    /// Returns the time since the last commit of a group without members.
+    pub(super) fn last_commit_age_ms(&self) -> Option<i64> {
+        Some((self.sampled_ms - self.commits.last_ms()?).max(0))
+    }
+
+    /// Returns the partition that waits for the oldest transaction.
+    pub(super) fn blocked_partition(&self) -> Option<&(TopicPartition, PartitionStatus)> {
+        self.partitions.iter().filter(|(_, it)| it.position.is_blocked()).max_by_key(|(_, it)| it.transaction_age_ms(self.sampled_ms))
+    }
+
+    /// Returns the partition whose records have waited longest, and that time, if it is too long.
+    pub(super) fn stalled_partition(&self) -> Option<(i64, &TopicPartition)> {
+        let waits = self.partitions.iter().filter_map(|(partition, it)| Some((it.waited_ms(self.sampled_ms)?, partition)));
+        waits.max().filter(|(ms, _)| *ms >= self.commits.timeout_ms())
+    }
+
+    /// Returns whether the group has been blocked for as long as a stall takes.
+    pub fn is_blocked_for_long(&self) -> bool {
+        let age_ms = self.blocked_partition().and_then(|(_, it)| it.transaction_age_ms(self.sampled_ms));
+        self.status() == Status::Blocked && age_ms >= Some(MIN_TIMEOUT_MS)
+    }
+
+    /// Returns whether the group has not been watched long enough to tell that it is not stalled.
+    pub fn may_be_stalled(&self) -> bool {
+        let is_open =
+            |it: &PartitionStatus| it.wait.is_some_and(|wait| wait.began_earlier && self.sampled_ms - wait.since_ms < MIN_TIMEOUT_MS);
+        self.partitions.iter().any(|(_, it)| it.member.is_some() && is_open(it))
+    }
+
+    /// Returns whether retention has overtaken a running group. One offset may be a transaction marker.
+    pub fn is_losing_records(&self) -> bool {
+        let mut read = self.partitions.iter().filter(|(_, it)| it.member.is_some() || self.runs_without_members());
+        read.any(|(_, it)| it.position.deleted() > 1 && it.position.unread() > Some(0))
+    }
+
+    fn has_stopped(&self) -> bool {
+        // Many clients commit only when they have read something, so new records are no evidence.
+        let mut readable = self.positions().filter(|it| !it.is_blocked());
+        let has_old_records = readable.any(|it| it.lag_ms(self.sampled_ms) >= Some(self.commits.timeout_ms()));
+        self.commits.have_stopped(self.sampled_ms) && (has_old_records || self.stalled_partition().is_some())
+    }
+
+    pub fn status(&self) -> Status {
+        let lag = self.lag();
+        let is_running = !self.members().is_empty() || self.runs_without_members();
+        let is_old = |it: &PartitionStatus| it.transaction_age_ms(self.sampled_ms).is_none_or(|ms| ms >= BLOCKED_AFTER_MS);
+        if lag.total.unwrap_or(0) == 0 {
+            if lag.is_partial { Status::Unknown } else { Status::CaughtUp }
+        } else if !is_running && self.last_commit_age_ms() > Some(ABANDONED_AFTER_MS) {
+            Status::Inactive
+        } else if self.has_stopped() {
+            Status::Stopped
+        } else if !is_running && !self.commits_without_members() {
+            Status::Inactive
+        } else if is_running && self.stalled_partition().is_some() {
+            Status::Stalled
+        } else if self.blocked_partition().is_some_and(|(_, it)| is_old(it)) {
+            Status::Blocked
+        } else if is_running {
+            Status::Active
+        } else {
+            Status::Unknown
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The rules of the status and the trend, on samples with a simulated clock.
+
+use super::{GroupStatus, Member, PartitionStatus, Status, duration_text};
+use crate::client::admin::{GroupState, GroupType};
+use crate::client::internal::lag::{LogOffsets, NextRecord, Position, UnreadRecord};
+use crate::common::topic_partition::TopicPartition;
+
+/// Returns a group without members that has these committed offsets and ends in the topic `t`.
+pub(crate) fn group(name: &str, partitions: &[(Option<i64>, i64)]) -> GroupStatus {
+    let mut group = GroupStatus::new(name.to_owned(), GroupType::Classic, "consumer".to_owned(), GroupState::Empty);
+    for (number, &(committed, end)) in (0..).zip(partitions) {
+        let position = Position { committed, log: LogOffsets { start: Some(0), stable: Some(end), end: Some(end) }, ..Position::default() };
+        group.partitions.push((TopicPartition::new("t", number), PartitionStatus { position, ..PartitionStatus::default() }));
+    }
+    group
+}
+
+/// Completes a sample. The next records that a lookup would find are those that it already has.
+pub(crate) fn sampled(mut group: GroupStatus, previous: Option<&GroupStatus>, second: i64) -> GroupStatus {
+    let given: Vec<Position> = group.positions().copied().collect();
+    group.set_logs(&[("t".to_owned(), given.iter().map(|it| it.log).collect())].into(), previous, second * 1000);
+    for ((_, it), given) in group.partitions.iter_mut().zip(given).filter(|((_, it), _)| it.position.next == NextRecord::Unknown) {
+        it.position.next = given.next;
+    }
+    group.track_progress(previous);
+    group
+}
+
+/// Returns a sample for each second. `at` returns the committed offset, the end and the next record.
+fn watched(has_member: bool, seconds: i64, at: impl Fn(i64) -> (i64, i64, NextRecord)) -> Vec<GroupStatus> {
+    let mut samples = Vec::new();
+    for second in 0..=seconds {
+        let (committed, end, next) = at(second);
+        let mut group = GroupStatus { is_inspected: true, ..group("g", &[(Some(committed), end)]) };
+        group.partitions[0].1.position.next = next;
+        if has_member {
+            (group.members, group.partitions[0].1.member) = (Some(vec![Member::default()]), Some(0));
+        } else {
+            group.protocol.clear();
+        }
+        samples.push(sampled(group, samples.last(), second));
+    }
+    samples
+}
+
+/// Returns each status with the second at which it begins.
+fn statuses(samples: &[GroupStatus]) -> Vec<(usize, Status)> {
+    let mut statuses: Vec<_> = samples.iter().map(GroupStatus::status).enumerate().collect();
+    statuses.dedup_by_key(|(_, status)| *status);
+    statuses
+}
+
+fn record(offset: i64, second: i64) -> NextRecord {
+    NextRecord::Readable(UnreadRecord { offset, timestamp: Some(second * 1000), ..UnreadRecord::default() })
+}
+
+#[test]
+fn a_member_is_stalled_only_by_a_record_that_it_could_process() {
+    let at = |next| statuses(&watched(true, 200, |_| (10, 12, next)));
+    assert_eq!(at(record(10, 0)), [(0, Status::Active), (60, Status::Stalled)]);
+    assert_eq!(at(NextRecord::Nothing), [(0, Status::CaughtUp)]);
+    assert_eq!(at(NextRecord::Unknown), [(0, Status::Active)]);
+    let retry = NextRecord::Readable(UnreadRecord { offset: 10, retry_at_ms: Some(90_000), ..UnreadRecord::default() });
+    assert_eq!(at(retry), [(0, Status::Active), (150, Status::Stalled)]);
+    let growing = watched(true, 200, |second| (10, 12 + second, NextRecord::Unknown));
+    assert_eq!(statuses(&growing), [(0, Status::Active), (60, Status::Stalled)]);
+}
+
+#[test]
+fn a_job_without_members_has_stopped_after_three_missed_checkpoints_and_at_least_a_minute() {
+    let job = |interval: i64| {
+        statuses(&watched(false, 3000, |second| {
+            let committed = second.min(1500) / interval * interval;
+            (committed, second + 1, record(committed, committed))
+        }))
+    };
+    assert_eq!(job(2), [(0, Status::Unknown), (6, Status::Active), (1507, Status::Unknown), (1560, Status::Stopped)]);
+    assert_eq!(job(300), [(0, Status::Unknown), (900, Status::Active), (2400, Status::Stopped)]);
+}
+
+#[test]
+fn offsets_from_a_reset_and_an_idle_topic_raise_no_alarm() {
+    assert_eq!(statuses(&watched(false, 200, |_| (0, 5, record(0, 0)))), [(0, Status::Unknown)]);
+    let idle = watched(false, 520, |second| (second.min(10), second.min(10) + i64::from(second >= 500), record(10, 500)));
+    assert_eq!(statuses(&idle), [(0, Status::CaughtUp), (500, Status::Unknown)]);
+}
+
+#[test]
+fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
+    let mut blocked = watched(true, 0, |_| (10, 30, NextRecord::Unknown)).remove(0);
+    blocked.partitions[0].1.position.log.stable = Some(10);
+    let mut first = sampled(blocked.clone(), None, 0);
+    first.partitions[0].1.position.next = NextRecord::Blocked(Some(UnreadRecord { timestamp: Some(0), ..UnreadRecord::default() }));
+    let later = [5, 30, 100].map(|second| sampled(blocked.clone(), Some(&first), second)).map(|it| (it.status(), it.is_blocked_for_long()));
+    assert_eq!(later, [(Status::Active, false), (Status::Blocked, false), (Status::Blocked, true)]);
+}
+
+#[test]
+fn periodic_commits_do_not_distort_the_time_to_catch_up() {
+    let estimates = |backlog: i64, read_per_second: i64| -> Vec<Option<f64>> {
+        let samples = watched(true, 60, |second| (second / 5 * 5 * read_per_second, backlog + second * 300, NextRecord::Unknown));
+        samples[10..].iter().map(|sample| sample.rates().seconds_to_catch_up).collect()
+    };
+    assert!(estimates(7, 300).iter().all(|seconds| *seconds == Some(0.0)));
+    assert!(estimates(100_000, 300).iter().chain(&estimates(7, 0)).all(Option::is_none));
+    assert_eq!(estimates(100_000, 1300).last(), Some(&Some(40.0)));
+}
+
+#[test]
+fn a_first_commit_and_an_offline_partition_are_not_progress() {
+    let first = sampled(group("g", &[(Some(0), 100), (None, 5000)]), None, 0);
+    let second = sampled(group("g", &[(Some(0), 100), (Some(4000), 5000)]), Some(&first), 1);
+    let mut offline = group("g", &[(Some(1), 100), (Some(4000), 5000)]);
+    offline.partitions[1].1.position.log = LogOffsets::default();
+    for rates in [second.rates(), sampled(offline, Some(&second), 2).rates()] {
+        assert_eq!((rates.consumed_per_second, rates.seconds_to_catch_up), (None, None));
+    }
+}
+
+#[test]
+fn durations_have_two_units() {
+    assert_eq!([200, 40_000, 65_000, 7_500_000, 180_000_000].map(duration_text), ["1s", "40s", "1m 5s", "2h 5m", "2d 2h"]);
+}

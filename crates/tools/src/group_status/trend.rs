@@ -1,0 +1,97 @@
+//! Estimates from a group's recent samples how fast it reads, and when it will have caught up.
+//!
+//! The lag of a healthy group rises between commits and falls at each. So a change of the lag counts
+//! only if it is larger than what is written between two commits.
+
+use std::collections::VecDeque;
+
+use serde::Serialize;
+
+const MAX_SAMPLES: usize = 100;
+const MIN_SAMPLE_DISTANCE_MS: i64 = 1000;
+const GRAPH_SAMPLES: usize = 30;
+/// The default of `auto.commit.interval.ms`.
+const COMMIT_INTERVAL_MS: i64 = 5000;
+/// Rates are averages over about two commit intervals.
+const RATE_WINDOW_MS: i64 = 9500;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rates {
+    /// `None` until there are two samples.
+    pub consumed_per_second: Option<f64>,
+    pub produced_per_second: Option<f64>,
+    /// It is 0 for a group that keeps up, and `None` if the lag does not clearly shrink.
+    pub seconds_to_catch_up: Option<f64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sample {
+    pub(super) at_ms: i64,
+    /// The sums of the committed offsets and of the end offsets.
+    pub(super) consumed: Option<i64>,
+    pub(super) produced: Option<i64>,
+    pub(super) lag: Option<i64>,
+}
+
+/// Samples of the same partitions, the oldest first.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Trend(VecDeque<Sample>);
+
+impl Trend {
+    pub(super) fn add(&mut self, sample: Sample) {
+        let newest = |back: usize| self.0.iter().nth_back(back).map(|it| it.at_ms);
+        if newest(0).zip(newest(1)).is_some_and(|(last, before)| last - before < MIN_SAMPLE_DISTANCE_MS) {
+            self.0.pop_back();
+        } else if self.0.len() == MAX_SAMPLES {
+            self.0.pop_front();
+        }
+        self.0.push_back(sample);
+    }
+
+    /// Returns the samples that are at least `age_ms` old, the newest first, or else the oldest one.
+    fn older_than(&self, age_ms: i64, now_ms: i64) -> impl Iterator<Item = &Sample> {
+        let count = self.0.partition_point(|it| now_ms - it.at_ms >= age_ms).max(1);
+        self.0.iter().take(count).rev().filter(move |it| it.at_ms < now_ms)
+    }
+
+    pub(super) fn rates(&self, commit_interval_ms: Option<i64>) -> Rates {
+        let Some(now) = self.0.back() else { return Rates::default() };
+        let then = self.older_than(RATE_WINDOW_MS, now.at_ms).next();
+        let rate = |sum: fn(&Sample) -> Option<i64>| Some(sum(now)?.saturating_sub(sum(then?)?).max(0) as f64 / seconds(then?, now));
+        Rates {
+            consumed_per_second: rate(|it| it.consumed),
+            produced_per_second: rate(|it| it.produced),
+            seconds_to_catch_up: self.seconds_to_catch_up(now, COMMIT_INTERVAL_MS.max(commit_interval_ms.unwrap_or(0))),
+        }
+    }
+
+    fn seconds_to_catch_up(&self, now: &Sample, commit_interval_ms: i64) -> Option<f64> {
+        let lag = now.lag?;
+        if lag == 0 {
+            return Some(0.0);
+        }
+        let recent = self.older_than(2 * commit_interval_ms, now.at_ms).next().filter(|it| it.consumed < now.consumed)?;
+        // The group keeps up if it has read everything that was there two commits ago.
+        if lag <= now.produced?.saturating_sub(recent.produced?) {
+            return Some(0.0);
+        }
+        self.older_than(RATE_WINDOW_MS, now.at_ms).find_map(|then| {
+            let produced_per_second = now.produced?.saturating_sub(then.produced?).max(0) as f64 / seconds(then, now);
+            let (shrunk, noise) = ((then.lag? - lag) as f64, produced_per_second * commit_interval_ms as f64 / 1000.0);
+            (shrunk > 2.0 * noise).then(|| lag as f64 * seconds(then, now) / shrunk)
+        })
+    }
+
+    /// Draws the last lags as a small graph, with a blank for each unknown lag.
+    pub(super) fn graph(&self) -> String {
+        const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+        let lags = || self.0.iter().skip(self.0.len().saturating_sub(GRAPH_SAMPLES)).map(|it| it.lag);
+        let most = lags().flatten().max().unwrap_or(0).max(1);
+        lags().map(|lag| lag.map_or(' ', |lag| LEVELS[(lag as f64 / most as f64 * 7.0).round() as usize % 8])).collect()
+    }
+}
+
+fn seconds(from: &Sample, to: &Sample) -> f64 {
+    (to.at_ms - from.at_ms) as f64 / 1000.0
+}
