@@ -18,6 +18,8 @@ pub use crate::fetch_order::FetchOrder;
 pub use crate::group::Woken;
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 pub use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn, refused};
+use crate::protocol::messages::fetch_response::PartitionData;
+use crate::{Consumer, TopicPartition};
 
 /// Makes one attempt to connect to a node of `cluster`, at any address that its name has.
 pub async fn connect(
@@ -33,6 +35,13 @@ pub async fn connect(
         return Err(ConnectFailures { failures: vec![failure] });
     }
     Ok(connection)
+}
+
+/// Calls `observer` with the partition, the fetch offset and the response whenever the consumer
+/// accepts records or resets an offset that is out of range. It runs under the consumer's lock, so
+/// it must not call the consumer. Only a consumer's first observer counts.
+pub fn observe_fetches(consumer: &Consumer, observer: impl Fn(&TopicPartition, i64, &PartitionData) + Send + Sync + 'static) {
+    consumer.set_fetch_observer(Box::new(observer));
 }
 
 /// Returns whether one of these ACLs has a network as its host, and the cluster matches networks.

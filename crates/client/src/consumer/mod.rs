@@ -37,7 +37,7 @@ mod settings;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -59,6 +59,7 @@ use crate::common::clock::{Clock, SystemClock};
 use crate::common::pattern::Pattern;
 use crate::common::topic_partition::TopicPartition;
 pub use crate::protocol::batch::{RecordHeader, RecordRef, TimestampType};
+use crate::protocol::messages::fetch_response::PartitionData;
 use crate::retry::LONGEST_WAIT;
 
 /// A record that was read.
@@ -119,6 +120,8 @@ pub enum RebalanceEvent {
 /// [`RebalanceHook`] runs early enough to commit and to seek.
 pub type RebalanceListener = Box<dyn Fn(&RebalanceEvent) + Send + Sync>;
 
+type FetchObserver = Box<dyn Fn(&TopicPartition, i64, &PartitionData) + Send + Sync>;
+
 /// The state that the handle and the tasks share.
 struct Shared {
     cluster: Cluster,
@@ -136,6 +139,7 @@ struct Shared {
     /// Goes to [`commits`].
     commits: mpsc::UnboundedSender<commits::Commit>,
     listener: Mutex<Option<RebalanceListener>>,
+    fetch_observer: OnceLock<FetchObserver>,
 }
 
 impl Shared {
@@ -272,6 +276,7 @@ impl Consumer {
             closing: watch::Sender::new(false),
             commits,
             listener: Mutex::default(),
+            fetch_observer: OnceLock::new(),
         });
         tokio::spawn(commits::run(Arc::clone(&shared), queue));
         let driver = tokio::spawn(driver::run(Arc::clone(&shared)));
@@ -292,6 +297,10 @@ impl Consumer {
         if let Ok(mut place) = self.shared.listener.lock() {
             *place = Some(listener);
         }
+    }
+
+    pub(crate) fn set_fetch_observer(&self, observer: FetchObserver) {
+        let _ = self.shared.fetch_observer.set(observer);
     }
 
     /// Reads topics as a member of the group. This replaces any earlier subscription or assignment.

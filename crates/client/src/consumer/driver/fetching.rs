@@ -121,8 +121,14 @@ fn take_answer(shared: &Shared, state: &mut State, asked: &Asked, data: Partitio
     }
     let pause = shared.cluster.backoff().pause(assigned.failures);
     let code = ErrorCode::from_code(data.error_code);
+    let observe = |data: &PartitionData| {
+        if let Some(observer) = shared.fetch_observer.get() {
+            observer(&asked.partition, asked.offset, data);
+        }
+    };
     match code {
         ErrorCode::None => {
+            observe(&data);
             assigned.succeeded();
             assigned.checked_epoch = assigned.checked_epoch.or((asked.leader_epoch >= 0).then_some(asked.leader_epoch));
             assigned.high_watermark = match settings.reading.isolation_level {
@@ -166,6 +172,7 @@ fn take_answer(shared: &Shared, state: &mut State, asked: &Asked, data: Partitio
                 }
                 _ => {
                     tracing::info!(partition = %asked.partition, offset = asked.offset, "the position is out of range");
+                    observe(&data);
                     state.look_for(&asked.partition, Need::Policy);
                     Ok(())
                 }
