@@ -17,6 +17,8 @@
 //! Invariant: if `read` gets a line from `write`, it returns the same record. A line with
 //! another structure is an error that names the field, so no data is dropped silently.
 
+pub(crate) mod exported;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,6 +33,7 @@ use serde_json::{Map, Value};
 
 use crate::common::clock::{Clock, SystemClock};
 use crate::exit::excerpt;
+use crate::json_tokens::Tokens;
 use crate::protocol::batch::{RecordHeader, TimestampType};
 use crate::to_print::{Shown, ToPrint};
 use crate::{suggest, time};
@@ -130,7 +133,7 @@ fn instead(field: &str) -> String {
     match suggest::closest(field, FIELDS) {
         Some(near) => format!("did you mean '{near}'?"),
         None if field.contains('.') => "a header has key and value".to_owned(),
-        None => format!("a record has {}; without --input json each line is sent as it is", FIELDS.join(", ")),
+        None => format!("a record has {}; to send your own JSON documents, use --input values", FIELDS.join(", ")),
     }
 }
 
@@ -198,7 +201,7 @@ fn append(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
     std::io::Write::write_fmt(out, text).expect("a Vec takes all that is written");
 }
 
-fn write_text(out: &mut Vec<u8>, text: &str) {
+pub(crate) fn write_text(out: &mut Vec<u8>, text: &str) {
     serde_json::to_writer(out, text).expect("a string has a JSON form, and a Vec takes all that is written");
 }
 
@@ -222,7 +225,7 @@ pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<Recor
     // Returns the text of a value that is neither a string nor bytes.
     let as_json = |field: &str| -> Option<Bytes> {
         let fields: BTreeMap<Cow<'_, str>, &RawValue> = serde_json::from_slice(text).ok()?;
-        fields.get(field).map(|value| compact(value.get()).into())
+        fields.get(field).map(|value| Tokens::new(value.get()).collect::<String>().into())
     };
     let mut record = RecordRead::default();
     let mut has_value = false;
@@ -233,7 +236,7 @@ pub(crate) fn read(text: &[u8], line: u64, by_schema: [bool; 2]) -> Result<Recor
     for (field, value) in fields {
         let name = KCATS.iter().find(|(kcats, _)| *kcats == field).map_or(field.as_str(), |(_, ours)| *ours);
         if FIELDS.iter().position(|known| *known == name).is_some_and(|place| std::mem::replace(&mut seen[place], true)) {
-            return Err(RecordJsonError::Invalid { line, field: name.to_owned(), reason: "it is there twice".to_owned() });
+            return Err(RecordJsonError::Invalid { line, field: name.to_owned(), reason: "the field appears twice".to_owned() });
         }
         if let Some(part) = ["key", "value"].iter().position(|part| *part == name) {
             holds_bytes[part] = !is_json(&value) && (value.is_object() || (value.is_string() && is_exported));
@@ -285,18 +288,6 @@ fn is_json(value: &Value) -> bool {
         Value::Object(fields) => !(fields.len() == 1 && fields.contains_key("base64")),
         Value::Bool(_) | Value::Number(_) | Value::Array(_) => true,
     }
-}
-
-/// Returns the JSON on one line, without blanks between its parts.
-fn compact(json: &str) -> String {
-    let (mut in_string, mut is_escaped) = (false, false);
-    let is_kept = |letter: &char| {
-        let is_kept = in_string || !letter.is_ascii_whitespace();
-        in_string ^= *letter == '"' && !is_escaped;
-        is_escaped = in_string && *letter == '\\' && !is_escaped;
-        is_kept
-    };
-    json.chars().filter(is_kept).collect()
 }
 
 /// Returns the parser's message without its line number, which would always be 1.
@@ -359,7 +350,7 @@ impl At {
         let Value::String(text) = &value else { return Ok(self.number::<i64>(field, value, -1)?.filter(|ms| *ms != -1)) };
         let invalid = |reason: String| RecordJsonError::Invalid { line: self.line, field: field.to_owned(), reason };
         match time::moment(&excerpt(text), SystemClock::new().now_ms()).map_err(invalid)? {
-            ..0 => Err(invalid("it is before 1970, which no record can be".to_owned())),
+            ..0 => Err(invalid("it is before 1970; Kafka timestamps cannot be negative".to_owned())),
             ms => Ok(Some(ms)),
         }
     }
@@ -435,6 +426,29 @@ mod tests {
         read(text.as_bytes(), 7).unwrap_err().to_string()
     }
 
+    /// Checks that the fast path reads the line, and agrees with `read` whichever byte is changed.
+    fn check_fast_path(line: &[u8], expected: &RecordRead) {
+        let fast = |line: &[u8]| {
+            let (mut parser, mut headers) = (exported::Parser::default(), Vec::new());
+            let record = parser.parse(line, &mut headers)?;
+            let [key, value] = [record.key, record.value].map(|bytes| bytes.map(Bytes::copy_from_slice));
+            Some(RecordRead {
+                topic: Some(record.topic.to_owned()),
+                partition: record.partition,
+                timestamp: record.timestamp,
+                headers,
+                key,
+                value,
+            })
+        };
+        assert_eq!(fast(line).as_ref(), Some(expected));
+        for (at, byte) in (0..line.len()).flat_map(|at| b"\"\\09-,]}bfru \t\xff".map(|byte| (at, byte))) {
+            let mut changed = line.to_vec();
+            changed[at] = byte;
+            assert!(fast(&changed).is_none_or(|record| read(&changed, 1) == Ok(record)), "{}", changed.escape_ascii());
+        }
+    }
+
     #[test]
     fn exported_bytes_are_not_encoded_a_second_time() {
         let value =
@@ -492,6 +506,9 @@ mod tests {
                 value: value.map(Bytes::copy_from_slice),
             };
             assert_eq!(read, expected);
+            line.clear();
+            write(&mut line, &RecordToWrite { offset: 10, delivery_count: None, ..record });
+            check_fast_path(line.trim_ascii_end(), &expected);
         }
     }
 

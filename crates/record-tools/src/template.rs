@@ -91,13 +91,13 @@ fn unknown(token: Option<char>) -> String {
     };
     match token {
         Some(token) => format!("unknown token %{token}; {instead}"),
-        None => format!("a % stands alone at the end; {instead}"),
+        None => format!("the template ends with a single %; {instead}"),
     }
 }
 
 /// Appends text after replacing its escape sequences: `\n`, `\r`, `\t`, `\x1f`, `\037` (octal),
 /// `\31` (decimal). Before any other character, the backslash is removed.
-fn unescape(text: &str, out: &mut Vec<u8>) -> Result<(), String> {
+pub(crate) fn unescape(text: &str, out: &mut Vec<u8>) -> Result<(), String> {
     let mut rest = text;
     while let Some(at) = rest.find('\\') {
         out.extend_from_slice(&rest.as_bytes()[..at]);
@@ -172,7 +172,7 @@ mod tests {
     fn other_tokens_are_refused() {
         assert_eq!(parse("%v\\n"), Err("unknown token %v; the value is %s".to_owned()));
         assert!(parse("%q").unwrap_err().starts_with("unknown token %q; there are %t, %p"));
-        assert!(parse("%").unwrap_err().starts_with("a % stands alone at the end"));
+        assert!(parse("%").unwrap_err().starts_with("the template ends with a single %"));
         assert!(parse("%ü").unwrap_err().starts_with("unknown token %ü"));
     }
 }

@@ -44,7 +44,7 @@ async fn json_is_read_as_kcat_and_people_write_it() {
     ))
     .await;
     done(send(r#"{"timestamp":"2026-01-31T08:30:00Z","headers":{"a":"1"},"value":"v"}"#)).await;
-    refused(send(r#"{"key":"k","value":"v","value":null}"#), "value: it is there twice").await;
+    refused(send(r#"{"key":"k","value":"v","value":null}"#), "value: the field appears twice").await;
     assert_eq!(done(at(&broker, &format!("{READ} --topic t --format %T,%h,%s;"))).await, "1769848200000,a=1,v;".repeat(2));
 }
 

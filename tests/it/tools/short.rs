@@ -126,7 +126,7 @@ async fn mistakes_are_told_in_the_form_that_was_typed() {
         ("topics create t --delete", "--delete cannot be used with 'create'"),
         ("topics delete t --partitions 2", "--partitions cannot be used with 'delete'; it is an option of 'ottla topics create'"),
         ("topics alter t", "ottla topics alter: name something to change"),
-        ("produce t hello", "records come from standard input"),
+        ("produce t hello", "expected one topic; send a file with --file"),
         ("produce t -p 4", "add partitions with ottla topics alter t --partitions 5"),
         ("consume t -f --exit-at-end", "--follow and --exit-at-end cannot be used together"),
         ("consume t -o 1 --tail 1", "--offset and --tail cannot be used together"),

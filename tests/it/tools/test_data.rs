@@ -47,7 +47,7 @@ async fn records_follow_a_quickstart_a_sample_or_a_subject() {
 
     refused(ottla(&broker, "produce plain --generate user"), "did you mean users").await;
     for (flags, words) in [
-        ("--generate users --generate-key id", "no field 'id'"),
+        ("--generate users --generate-key id", "no top-level field 'id'"),
         ("--generate users --rate 0", "above 0"),
         ("--count 1", "only with --generate"),
     ] {

@@ -25,6 +25,10 @@ const ADDITIONS: &[(&str, &[&str])] = &[
     ("producer-perf-test", &["record-key-range", "key-distribution", "random-seed"]),
     ("verifiable-consumer", &["close-timeout"]),
     ("console-consumer", &["remote*", "topic-id"]),
+    ("console-consumer", &["verbose", "latest*"]),
+    ("ottla consume", &["verbose", "latest*"]),
+    ("console-producer", &["file", "delimiter", "key-field", "header-line"]),
+    ("ottla produce", &["file", "delimiter", "key-field", "header-line"]),
     ("check", &["remote*", "topic"]),
     ("cluster", &["leaders-only", "continuous", "heal-after", "even-after"]),
 ];

@@ -13,13 +13,14 @@ use crate::to_print::ToPrint;
 /// Returns the flags that [`Filter::read`] reads.
 pub(crate) fn args() -> [clap::Arg; 3] {
     [
-        value("filter-key", "REGEX", "Only records whose key matches somewhere; with ! before it, those whose key does not").long_help(
-            "Only records whose key matches this expression somewhere; with ! before it, only those whose key does not. May be \
-             repeated, and is combined with the other filters: a record is printed if all of them hold. Records without a key match \
-             no expression, so '!' alone finds them",
+        value("filter-key", "REGEX", "Print only records whose key matches").long_help(
+            "Print only records whose key matches. Prefix the expression with ! to invert it. Can be repeated; a record must pass \
+                 all filters. A null key never matches, so '!' alone selects records without a key",
         ),
-        value("filter-value", "REGEX", "Only records whose value matches, as with --filter-key"),
-        value("filter-header", "NAME:REGEX", "Only records with such a header; NAME alone takes any value, ! before it means none"),
+        value("filter-value", "REGEX", "Print only records whose value matches")
+            .long_help("Print only records whose value matches. Works like --filter-key"),
+        value("filter-header", "NAME:REGEX", "Print only records with a matching header")
+            .long_help("Print only records with a matching header. NAME alone matches any value. Prefix it with ! to invert the match"),
     ]
 }
 

@@ -40,6 +40,8 @@ pub(crate) enum Formatter {
     Default(Columns),
     /// Prints like `Default`, and also writes a line to the log.
     Logging(Columns),
+    /// Prints the metadata of each record above its value.
+    Verbose(Columns),
     NoOp,
     Coordinator(Kind, &'static [u8]),
     /// Prints each record as one line of JSON, without losing anything.
@@ -138,6 +140,13 @@ impl Formatter {
         Ok(Formatter::Template(parts, columns))
     }
 
+    pub(super) fn verbose(mut properties: BTreeMap<String, String>, warn: &mut dyn FnMut(String)) -> anyhow::Result<Formatter> {
+        for (name, default) in [("print.key", "true"), ("print.headers", "true"), ("timestamp.format", "local")] {
+            properties.entry(name.to_owned()).or_insert_with(|| default.to_owned());
+        }
+        Ok(Formatter::Verbose(Columns::new(&properties, false, warn)?))
+    }
+
     /// Returns whether a null value is printed exactly like an empty one.
     pub(super) fn hides_deletions(&self) -> bool {
         let Formatter::Template(parts, columns) = self else { return false };
@@ -148,7 +157,7 @@ impl Formatter {
     /// Returns whether keys are printed, and whether values are.
     pub(super) fn printed(&self) -> [bool; 2] {
         match self {
-            Formatter::Default(columns) | Formatter::Logging(columns) => [columns.key, columns.value],
+            Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) => [columns.key, columns.value],
             Formatter::Template(parts, _) => [Field::Key, Field::Value].map(|field| parts.contains(&Part::Field(field))),
             Formatter::Json => [true; 2],
             Formatter::NoOp | Formatter::Coordinator(..) => [false; 2],
@@ -164,7 +173,7 @@ impl Formatter {
     /// Lets the columns print the ids of schemas after this separator. With `hides_header_values`
     /// a header's value needs a deserializer, as in Confluent's formatters.
     pub(super) fn show_schemas(&mut self, id_separator: Option<&str>, hides_header_values: bool) {
-        if let Formatter::Default(columns) | Formatter::Logging(columns) = self {
+        if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) = self {
             columns.id_separator = id_separator.map(|separator| own_bytes(separator.as_bytes()));
             columns.hides_header_values = hides_header_values && columns.headers_deserializer.is_none();
         }
@@ -173,14 +182,16 @@ impl Formatter {
     /// Lets the columns show keys, values and headers as people read them. A template says itself
     /// how they look.
     pub(super) fn show_to_people(&mut self, has_color: bool) {
-        if let Formatter::Default(columns) | Formatter::Logging(columns) = self {
+        if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) = self {
             columns.look = Some(Look::new(has_color));
         }
     }
 
     /// Prepares for texts that stand in the place of values, which are deserialized already.
     pub(super) fn show_selections(&mut self) {
-        if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Template(_, columns) = self {
+        if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) | Formatter::Template(_, columns) =
+            self
+        {
             columns.value_deserializer.take_if(|deserializer| !deserializer.is_encoding());
         }
     }
@@ -188,7 +199,7 @@ impl Formatter {
     /// Returns the deserializers of keys, values and headers.
     pub(crate) fn deserializers(&self) -> [Option<Deserializer>; 3] {
         match self {
-            Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Template(_, columns) => {
+            Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) | Formatter::Template(_, columns) => {
                 [columns.key_deserializer, columns.value_deserializer, columns.headers_deserializer]
             }
             Formatter::NoOp | Formatter::Coordinator(..) | Formatter::Json => [None; 3],
@@ -200,6 +211,7 @@ impl Formatter {
     pub(crate) fn write(&self, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
         match self {
             Formatter::Default(columns) => columns.write(record, out),
+            Formatter::Verbose(columns) => columns.write_verbose(record, out),
             Formatter::Template(parts, columns) => parts.iter().try_for_each(|part| match part {
                 Part::Text(text) => {
                     out.extend_from_slice(text);

@@ -1,9 +1,10 @@
 //! How keys, values and headers look on a terminal.
 
+use crate::output::{Tone, paint};
 use crate::readable::{self, Kind, Layout};
 use crate::terminal::own_bytes;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Look {
     /// The codes that begin each kind of text. There are none without colours.
     codes: Vec<(Kind, Vec<u8>)>,
@@ -15,6 +16,11 @@ impl Look {
         let code = |kind: Kind| own_bytes(format!("\x1b[{}m", kind.color().map_or(1, |color| 30 + color)).as_bytes());
         let kinds = [Kind::Name, Kind::String, Kind::Number, Kind::Literal, Kind::Hex, Kind::Escape];
         Look { codes: kinds.into_iter().filter(|_| has_color).map(|kind| (kind, code(kind))).collect(), reset: own_bytes(b"\x1b[0m") }
+    }
+
+    /// Appends text that is not part of a record.
+    pub(super) fn label(&self, text: &str, out: &mut Vec<u8>) {
+        out.extend_from_slice(paint(text, Tone::Quiet, !self.codes.is_empty()).as_bytes());
     }
 
     pub(super) fn write(&self, bytes: &[u8], layout: Layout, out: &mut Vec<u8>) {

@@ -16,6 +16,7 @@ pub(crate) mod filter;
 pub mod formatter;
 mod in_pipe;
 pub(crate) mod key;
+mod latest;
 mod look;
 pub(crate) mod options;
 mod partitions;
@@ -29,6 +30,7 @@ pub(crate) mod schemas;
 pub(crate) mod search;
 pub(crate) mod stop;
 mod tail;
+mod transactions;
 mod unknown_fields;
 mod waiting;
 pub(crate) mod writer;
@@ -139,6 +141,10 @@ async fn consume(session: &mut Session, request: &Request, decoding: Option<Box<
         printed = reading.printer.print(&mut writer) => printed,
         () = stop.wait_for_second_signal() => false,
     };
+    // If the output was closed, it is not known which records its reader has seen.
+    if printed && !matches!(end, End::Stopped(Ending::HangUp)) {
+        reading.report_at_end(session, &end).await;
+    }
     let count = reading.finish(session, printed, &end);
     let hurry = async {
         stop.wait().await;

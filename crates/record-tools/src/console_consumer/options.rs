@@ -15,8 +15,8 @@ use super::formatter::{self, Formatter};
 use super::partitions::{Choice, Source};
 use super::printing::{either, pairs, read_printing};
 use super::ranges::{self, OffsetRange};
-use super::schemas;
 use super::search::{self, Search};
+use super::{latest, schemas};
 use crate::args::{self, Options, connection_args, file, flag, value};
 use crate::client::{ClientConfig, ClientKind};
 use crate::common::clock::{Clock, SystemClock};
@@ -28,86 +28,80 @@ use crate::session::Session;
 use crate::time;
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-console-consumer", "Read records of topics and print them")
+    let command = args::command("kafka-console-consumer", "Print records from topics")
+        .long_about("Read records from Kafka topics and print their values. By default, the command starts at the end of each partition \
+                 and waits for new records until you press Ctrl-C. Use --from-beginning to include existing records, and \
+                 --exit-at-end to stop after them.\n\nOffsets are committed only if you name a consumer group. A terminal shows JSON \
+                 indented and binary data as hex, while a pipe gets the stored bytes. Use --verbose to see keys, headers and \
+                 timestamps, and --output json to export complete records.")
         .args(connection_args())
         .args([
-            value("command-property", "NAME=VALUE", "A property of the consumer, which overrides --command-config; may be repeated"),
-            value("consumer-property", "NAME=VALUE", "Former name of --command-property").hide(true),
-            file("consumer.config", "Former name of --command-config").alias("consumer-config").hide(true),
+            value("command-property", "NAME=VALUE", "Set a consumer property").long_help("Set a consumer property. Overrides --command-config. Can be repeated"),
+            value("consumer-property", "NAME=VALUE", "Deprecated alias for --command-property").hide(true),
+            file("consumer.config", "Deprecated alias for --command-config").alias("consumer-config").hide(true),
         ])
-        .args(remote_options::args("Read this bucket or directory of tiered storage, without a broker"))
+        .args(remote_options::args("Read from tiered storage, without a broker"))
         .mut_args(|arg| arg.help_heading("Connection"))
         .next_help_heading("What to read")
         .args([
-            value("topic", "TOPIC", "The topic, or several with commas between them"),
-            value("topic-id", "ID", "With --remote: which of several topics that have had the name"),
-            value("include", "REGEX", "All topics whose whole name matches, including those created later"),
-            value("partition", "N", "Only this partition of the topic, or these, as in 0,2,5-7"),
-            value("key", "KEY", "Only records with this key; only its partition is read").long_help(
-                "Only records with this key. Only the partition is read in which Java's producer puts it, unless --partition or \
-                 --all-partitions says otherwise. For a key that is not text, add --key-deserializer, such as long or hex",
-            ),
-            flag("all-partitions", "Look for --key in all partitions, as is needed if another partitioner has placed it"),
-            value("group", "GROUP", "Read as a member of this consumer group, and commit what was printed").long_help(
-                "Read as a member of this consumer group: go on where the group stopped, share the partitions with its other members, and \
-                 commit what was printed. Without it (or group.id) all partitions are read, and no group is created",
-            ),
+            value("topic", "TOPIC", "Topics to read, separated by commas"),
+            value("topic-id", "ID", "Topic ID, if --remote finds a name more than once"),
+            value("include", "REGEX", "Read all topics matching a regular expression").long_help("Read all topics matching a regular expression. It must match the whole name. Topics created later are included"),
+            value("partition", "N", "Read only these partitions, such as 0,2,5-7"),
+            value("key", "KEY", "Print only records with this key").long_help("Print only records with this key. Reads only the partition that the Java producer would choose, unless --partition \
+                 or --all-partitions is given. For binary keys, add --key-deserializer, such as long or hex"),
+            flag("all-partitions", "Search all partitions for --key").long_help("Search all partitions for --key. Use this if the producer has a different partitioner"),
+            value("group", "GROUP", "Join a consumer group and commit offsets").long_help("Join a consumer group and commit offsets. Resumes from the group's committed offsets and shares the partitions with \
+                 other members. Without this flag or group.id, all partitions are read and no group is created"),
             value(
                 "isolation-level",
                 "LEVEL",
-                "read_committed leaves out records of open and aborted transactions [default: read_uncommitted]",
-            ),
+                "read_committed or read_uncommitted").long_help("read_committed or read_uncommitted. read_committed excludes records from open and aborted transactions [default: \
+                 read_uncommitted, or read_committed with --latest]"),
         ])
         .next_help_heading("Where to start and to end")
         .args([
-            flag("from-beginning", "Start at the first record instead of after the last; a group that has committed goes on from there"),
-            value("offset", "OFFSET", "Start --partition at this offset, or at 'earliest' or 'latest'; or read a range: 100..200").long_help(
-                "Start --partition at this offset, or at 'earliest' or 'latest'. A range is read from each partition: 100..200 ends \
-                 before 200, 100..=200 with it, ..200 leaves the start to other options, and 100.. has no end. Reading does not wait \
-                 for the end of a range to be written",
-            ),
-            value("from", "TIME", "Start at the first record of this time or later").long_help(
-                "Start at the first record of this time or later, and leave out earlier ones. A time is RFC 3339 \
-                 (2026-01-31T08:30:00Z), a date (UTC), milliseconds since 1970, some time ago (-2h, -7d) or now",
-            ),
-            value("to", "TIME", "Print only records before this time, then end").long_help(
-                "Print only records before this time, then end. If it is in the future, records are printed until then. Times are \
-                 written as for --from",
-            ),
-            value("tail", "N", "Start with the last N records").long_help(
-                "Start with the last N records by time, of all partitions together, and go on with those that come; \
-                 with --exit-at-end, print only these. With filters, these are the last N that pass",
-            ),
-            flag("exit-at-end", "End after the records that exist at the start"),
-            value("max-messages", "N", "End after this many records"),
-            value("timeout-ms", "MS", "End when no record has come for this long"),
+            flag("from-beginning", "Start at the oldest record").long_help("Start at the oldest record. A group with committed offsets resumes from those instead"),
+            value("offset", "OFFSET", "Start offset, earliest, latest, or a range").long_help("Start offset, earliest, latest, or a range. A single offset requires --partition. A range applies to each partition: \
+                 100..200 excludes 200, 100..=200 includes it, and either side can be omitted. The command does not wait for the end \
+                 of a range to be written"),
+            value("from", "TIME", "Start at this time, such as -2h or 2026-01-31").long_help("Start at this time, such as -2h or 2026-01-31. Accepts RFC 3339 (2026-01-31T08:30:00Z), a date in UTC, epoch \
+                 milliseconds, a relative time, or now"),
+            value("to", "TIME", "Stop before this time").long_help("Stop before this time. If it is in the future, records are printed until then. Accepts the same formats as --from"),
+            value("tail", "N", "Start with the last N records").long_help("Start with the last N records. They are chosen by timestamp across all partitions. With filters, these are the last \
+                 N matches"),
+            flag("exit-at-end", "Exit after the existing records"),
+            value("max-messages", "N", "Exit after this many records"),
+            value("timeout-ms", "MS", "Exit if no record arrives for this long"),
         ])
         .next_help_heading("Which records to print")
+        .args([
+            flag("latest", "Print the current value of each key and exit").long_help("Print the current value of each key and exit. Reads committed records from the beginning and keeps the last one per \
+                 key in memory. Deleted keys and records without a key are omitted. Filters apply to the result"),
+            value("latest-memory", "MB", "Memory limit for --latest [default: 1024]"),
+        ])
         .args(search::args())
         .args(filter::args())
         .next_help_heading("How to print")
         .args([
-            value("format", "TEMPLATE", "What to print of a record, as with kcat -f: '%t [%p] %o: %k = %s\\n'").long_help(
-                "What to print of a record, as with kcat -f: %t topic, %p partition, %o offset, %k key, %s value, %h headers, %T timestamp, \
-                 %K and %S the lengths of key and value in bytes (-1 for null), %R that of the value as four bytes, %% a per cent sign; \\n, \
-                 \\r, \\t, \\x1f and \\037 are characters. Nothing is added at the end, so most templates end in \\n",
-            ),
-            value("formatter-property", "NAME=VALUE", "A property of the formatter; may be repeated").long_help(
-                "A property of the formatter; may be repeated. The default formatter has: print.timestamp, print.partition, print.offset, \
-                 print.delivery, print.epoch, print.headers, print.key (each true or false [default: false]), print.value [default: true], \
-                 timestamp.format (utc, local or a pattern such as %H:%M:%S) [default: ms], \
-                 key.separator [default: a tab], line.separator [default: a line feed], headers.separator [default: a comma], null.literal \
-                 [default: null], key.deserializer, value.deserializer, headers.deserializer. Columns are printed in this order",
-            ),
-            value("property", "NAME=VALUE", "Former name of --formatter-property").hide(true),
-            file("formatter-config", "Properties file for the formatter; --formatter-property overrides it"),
-            value("formatter", "CLASS", "What prints the records [default: DefaultMessageFormatter]")
-                .long_help(format!("What prints the records [default: DefaultMessageFormatter]. Others: {}", formatter::names())),
-            value("key-deserializer", "CLASS", "How to read keys, such as long, string, hex or base64"),
-            value("value-deserializer", "CLASS", "How to read values, such as long, string, hex or base64")
-                .long_help(format!("How to read values: {}", super::deserializer::names())),
-            value("headers-deserializer", "CLASS", "How to read the values of headers, such as hex or base64"),
-            flag("skip-message-on-error", "Go on after a record that cannot be printed"),
+            flag("verbose", "Print metadata above each value").long_help("Print metadata above each value. Shows the topic, partition, offset, timestamp, key and headers"),
+            value("format", "TEMPLATE", "Print records with a template, such as '%k %s\\n'").long_help("Print records with a template, such as '%k %s\\n'. The tokens are those of kcat -f: %t topic, %p partition, %o \
+                 offset, %k key, %s value, %h headers, %T timestamp, %K and %S key and value length (-1 for null), %R value length as \
+                 four bytes, %% a percent sign. Accepts escapes such as \\n, \\t, \\x1f and \\037. No newline is added"),
+            value("formatter-property", "NAME=VALUE", "Set a formatter property, such as print.key=true").long_help("Set a formatter property, such as print.key=true. Can be repeated. These turn on columns, in this order: \
+                 print.timestamp, print.partition, print.offset, print.delivery, print.epoch, print.headers, print.key, print.value \
+                 (on by default). Other properties: timestamp.format (ms, utc, local or a pattern such as %H:%M:%S), key.separator \
+                 [default: tab], line.separator [default: newline], headers.separator [default: comma], null.literal [default: null], \
+                 key.deserializer, value.deserializer, headers.deserializer"),
+            value("property", "NAME=VALUE", "Deprecated alias for --formatter-property").hide(true),
+            file("formatter-config", "Read formatter properties from a file").long_help("Read formatter properties from a file. --formatter-property takes precedence"),
+            value("formatter", "CLASS", "Message formatter class")
+                .long_help(format!("Message formatter class [default: DefaultMessageFormatter]. One of: {}", formatter::names())),
+            value("key-deserializer", "CLASS", "Key deserializer, such as long, hex or base64"),
+            value("value-deserializer", "CLASS", "Value deserializer, such as long, hex or base64")
+                .long_help(format!("Value deserializer. One of: {}", super::deserializer::names())),
+            value("headers-deserializer", "CLASS", "Header value deserializer, such as hex or base64"),
+            flag("skip-message-on-error", "Skip records that cannot be printed"),
             flag("enable-systest-events", "Print shutdown_complete at the end").hide(true),
         ])
         .next_help_heading("Schemas")
@@ -153,6 +147,10 @@ pub(super) struct Request {
     /// Only records before this offset are printed.
     pub(super) end_offset: Option<i64>,
     pub(super) exit_at_end: bool,
+    /// With `--latest`, its memory limit in bytes.
+    pub(super) latest_limit: Option<usize>,
+    /// Whether to explain the output on standard error. Scripts for Kafka's tool do not expect that.
+    pub(super) wants_notices: bool,
     /// Whether records may be left out for their content.
     pub(super) is_search: bool,
     /// Whether a user would see undecoded values without having asked for that.
@@ -212,18 +210,21 @@ impl Request {
         let property_option = either(session, options, "consumer-property", "command-property")?;
         let config_option = either(session, options, "consumer.config", "command-config")?;
         let (config, by_group) = config(session, options, property_option, config_option, listed.is_some())?;
+        let latest_limit = latest::memory_limit(options, by_group)?;
+        options.conflict("verbose", &["format", "formatter"])?;
         let leaves_out = search.flag().or_else(|| filter::given(options));
         if let Some(flag) = leaves_out.filter(|_| by_group && config.boolean("enable.auto.commit") && !options.has("yes")) {
             return Err(Usage(format!(
-                "with --{flag} the group would never get the records that are left out; read without a group, or add \
-                 --command-property enable.auto.commit=false to look from its position, or --yes to skip them"
+                "with --{flag} the group would never get the records that are filtered out; read without a group, or add \
+                 --command-property enable.auto.commit=false to read without committing, or --yes to skip them"
             ))
             .into());
         }
         if by_group && range.is_some() {
-            return Err(
-                Usage::new("a range of offsets does not work in a group, which goes on where it stopped; read without a group").into()
-            );
+            return Err(Usage::new(
+                "a range of offsets does not work in a group, which resumes from its committed offsets; read without a group",
+            )
+            .into());
         }
         let is_one = listed.as_deref().is_some_and(|listed| matches!(listed, [only] if only.start() == only.end()));
         let start = match start(session, options, range)? {
@@ -232,7 +233,7 @@ impl Request {
         };
         let start = if remote.is_some() { start_in_bucket(options, &config, by_group, start)? } else { start };
         if by_group && matches!(start, Start::Tail(_) | Start::Time(_)) {
-            let text = "--from and --tail do not work in a group, which goes on where it stopped; \
+            let text = "--from and --tail do not work in a group, which resumes from its committed offsets; \
                         move it with kafka-consumer-groups --reset-offsets";
             return Err(Usage::new(text).into());
         }
@@ -281,7 +282,9 @@ impl Request {
             to,
             end_offset: range.and_then(|range| range.end),
             is_search: leaves_out.is_some(),
-            exit_at_end: options.has("exit-at-end"),
+            exit_at_end: options.has("exit-at-end") || (latest_limit.is_some() && to.is_none()),
+            latest_limit,
+            wants_notices: (options.is_short() || session.terminals.stderr) && !session.quiet() && !session.compat(),
             max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),
             timeout: timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
             skip_errors,
@@ -402,6 +405,12 @@ fn config(
     for (key, value) in [("client.id", "console-consumer"), ("allow.auto.create.topics", creates), ("max.poll.records", "2000")] {
         config = config.or_default(key, value).map_err(ConnectError::from)?;
     }
+    if options.has("latest") {
+        // An aborted record is nobody's current value, and retention must not skip to the end.
+        for (key, value) in [("isolation.level", "read_committed"), ("auto.offset.reset", "earliest")] {
+            config = config.or_default(key, value).map_err(ConnectError::from)?;
+        }
+    }
     session.warn_of_config(config.warnings());
     Ok((config, group.is_some()))
 }
@@ -449,7 +458,7 @@ fn start(session: &Session, options: &Options, range: Option<OffsetRange>) -> Re
         return Ok(Start::Tail(i64::from(count)));
     }
     // Kafka's tool reads a single partition from its end, whatever `auto.offset.reset` says.
-    Ok(match (options.has("from-beginning") || range.is_some(), session.compat() || options.has("partition")) {
+    Ok(match (options.has("from-beginning") || options.has("latest") || range.is_some(), session.compat() || options.has("partition")) {
         (true, _) => Start::Earliest,
         (false, true) => Start::Latest,
         (false, false) => Start::Configured,

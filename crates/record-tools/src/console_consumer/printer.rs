@@ -1,5 +1,6 @@
 //! Filters, decodes and formats records and passes them to the writer, wherever they were read.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -11,6 +12,7 @@ use super::progress::Progress;
 use super::reading::{End, explained};
 use super::search::Search;
 use super::stop::{Ending, Stop};
+use super::transactions::Transactions;
 use super::writer::Writer;
 use crate::client::consumer::ConsumerRecord;
 use crate::readable;
@@ -30,6 +32,10 @@ pub(super) struct Printer<'a> {
     pub(super) search: Search,
     pub(super) progress: Progress,
     pub(super) count: u64,
+    pub(super) transactions: Transactions,
+    /// The timestamps and the lowest offset to print.
+    times: Range<i64>,
+    first_offset: i64,
     /// Formatted records that the writer does not have yet.
     pub(super) buffer: Vec<u8>,
     /// Whether the user knows that the template prints a deletion like an empty value.
@@ -47,14 +53,18 @@ impl<'a> Printer<'a> {
         decoding: Option<Box<Decoding>>,
         search: Search,
     ) -> Printer<'a> {
+        let from = if let Start::Time(from) = request.start { from } else { i64::MIN };
         Printer {
             request,
             compat: session.compat(),
             stop,
             decoding,
             search,
-            progress: Progress::new(session, request.is_search),
+            progress: Progress::new(session, request.is_search || request.latest_limit.is_some()),
             count: 0,
+            transactions: Transactions::default(),
+            times: from..request.to.unwrap_or(i64::MAX),
+            first_offset: if let Start::AtLeast(first) = request.start { first } else { i64::MIN },
             buffer: Vec::with_capacity(2 * BUFFER),
             knows_of_deletions: session.quiet() || !request.formatter.hides_deletions(),
             hints_at_schemas: request.hints_at_schemas,
@@ -99,11 +109,8 @@ impl<'a> Printer<'a> {
     /// Formats a record if it is in the requested time range and passes the filter. Returns false,
     /// and does nothing, if its schemas have to be fetched first.
     pub(super) fn print_one(&mut self, session: &mut Session, record: &ToPrint<'_>) -> Result<bool, End> {
-        let from = if let Start::Time(from) = self.request.start { from } else { i64::MIN };
-        let to = self.request.to.unwrap_or(i64::MAX);
-        let is_early = matches!(self.request.start, Start::AtLeast(first) if record.offset < first);
         // A record without a timestamp is in every time range.
-        if is_early || (record.timestamp >= 0 && !(from..to).contains(&record.timestamp)) {
+        if record.offset < self.first_offset || (record.timestamp >= 0 && !self.times.contains(&record.timestamp)) {
             return Ok(true);
         }
         let start = self.buffer.len();
@@ -143,6 +150,9 @@ impl<'a> Printer<'a> {
         }
         let Err(error) = written else {
             self.count += 1;
+            if self.transactions.exist() {
+                self.transactions.add_printed(record);
+            }
             return Ok(true);
         };
         // Kafka's tool prints the columns before the one that fails, and counts the record.

@@ -80,7 +80,7 @@ pub(crate) fn read_printing(
     let mut formatter = read_formatter(session, options, class, properties, compat)?;
     let [prints_key, prints_value] = formatter.printed();
     if search.selects() && !prints_value {
-        return Err(Usage::new("--select takes the place of the value, which is not printed here").into());
+        return Err(Usage::new("--select replaces the value, which is not printed here").into());
     }
     let decodings = settings.decodings(session, options, &mut formatter, [prints_key, prints_value && !search.selects()], searched)?;
     let mut decoding = decodings.printed;
@@ -98,7 +98,7 @@ fn read_formatter(
     session: &mut Session,
     options: &Options,
     class: Option<&str>,
-    properties: BTreeMap<String, String>,
+    mut properties: BTreeMap<String, String>,
     compat: bool,
 ) -> anyhow::Result<Formatter> {
     if let Some(template) = options.value("format")? {
@@ -108,15 +108,23 @@ fn read_formatter(
     if session.format() == Format::Json && class.is_none() {
         for key in ["key.deserializer", "value.deserializer", "headers.deserializer", "timestamp.format"] {
             if properties.contains_key(key) {
-                session.warn(format_args!("{key} has no effect on --output json, which holds a record as it is"));
+                session.warn(format_args!("{key} has no effect on --output json, which prints records unchanged"));
             }
         }
         return Ok(Formatter::Json);
     }
     if options.last("output") == Some("table") && options.has("output") {
-        let text = "--output table is not for records, which come one by one; use --output json, or columns as with \
+        let text = "--output table is not supported for records; use --output json, or add columns with \
                     --formatter-property print.key=true";
         return Err(Usage::new(text).into());
+    }
+    // The share consumer does not define these flags.
+    let has = |flag| !options.occurrences(&[flag]).is_empty();
+    if has("verbose") {
+        return Formatter::verbose(properties, &mut |warning| session.warn(warning));
+    }
+    if has("latest") {
+        properties.entry("print.key".to_owned()).or_insert_with(|| "true".to_owned());
     }
     let formatter = Formatter::new(class.unwrap_or("DefaultMessageFormatter"), &properties, compat, &mut |warning| session.warn(warning))?;
     Ok(formatter)

@@ -1,4 +1,4 @@
-//! Shows on standard error how much was read, for users who redirect the records or search them.
+//! Shows on standard error how much was read, for users who redirect, search or import records.
 //!
 //! Invariant: if the records go to the terminal too, the line is removed before they are written,
 //! and is drawn only while the cursor is at the start of a line.
@@ -16,6 +16,13 @@ const EVERY: Duration = Duration::from_millis(100);
 /// The progress line appears only after this time. Before that, the program that reads the records
 /// may print something, which would scroll an old copy of the line up.
 const SHOWN_AFTER: Duration = Duration::from_millis(1500);
+/// Less input than this gets no progress line, because someone may be typing it into a pipe.
+const LARGE_INPUT_BYTES: u64 = 64 << 10;
+
+/// Returns "1 record" or "1,200 records".
+pub(crate) fn record_count(count: u64) -> String {
+    format!("{} record{}", HumanCount(count), if count == 1 { "" } else { "s" })
+}
 
 pub(crate) struct Progress {
     is_wanted: bool,
@@ -27,7 +34,7 @@ pub(crate) struct Progress {
     bar: Option<ProgressBar>,
     started: Instant,
     shown: Instant,
-    /// The number of offsets to read, or 0 if it is not known.
+    /// The number of offsets or input bytes to read, or 0 if it is not known.
     expected: u64,
     scanned: u64,
     records: u64,
@@ -39,16 +46,21 @@ impl Progress {
     /// output is not or the tool searches.
     pub(crate) fn new(session: &Session, is_search: bool) -> Progress {
         let is_wanted = session.terminals.stderr && (is_search || !session.terminals.stdout) && !session.quiet() && !session.compat();
+        Progress { is_search, shares_terminal: is_wanted && session.terminals.stdout, ..Progress::of_input(is_wanted, 0) }
+    }
+
+    /// Creates the producer's progress line. `expected` is the size of its input, or 0 for a pipe.
+    pub(crate) fn of_input(is_wanted: bool, expected: u64) -> Progress {
         let now = Instant::now();
         Progress {
             is_wanted,
-            is_search,
-            shares_terminal: is_wanted && session.terminals.stdout,
+            is_search: false,
+            shares_terminal: false,
             is_within_line: false,
             bar: None,
             started: now,
             shown: now,
-            expected: 0,
+            expected,
             scanned: 0,
             records: 0,
             bytes: 0,
@@ -68,6 +80,14 @@ impl Progress {
     /// Counts a record that was read, whether it is printed or not.
     pub(crate) fn scan(&mut self) {
         self.scanned += 1;
+    }
+
+    /// Sets how much the producer has read, and updates the line.
+    pub(crate) fn set_input(&mut self, records: u64, bytes: u64) {
+        if bytes >= LARGE_INPUT_BYTES {
+            self.scanned = bytes;
+            self.add(records - self.records, bytes - self.bytes);
+        }
     }
 
     /// Adds the number of records and bytes that were printed, and updates the line.

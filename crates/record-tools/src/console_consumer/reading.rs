@@ -6,6 +6,7 @@
 
 mod checks;
 mod group;
+mod notices;
 mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 use super::decoding::Decoding;
 use super::formatter::FormatError;
 use super::in_pipe::InPipe;
+use super::latest::Latest;
 use super::options::{Request, Start};
 use super::partitions::{self, Choice, Finder};
 use super::printer::Printer;
@@ -83,6 +85,8 @@ pub(super) struct Reading<'a> {
     finder: &'a Finder,
     stop: &'a Stop,
     pub(super) printer: Printer<'a>,
+    latest: Option<Latest>,
+    notices: notices::Notices,
     /// Whether the user was told before the end why a search may have found nothing.
     has_explained: bool,
     /// In a group, the offset of the first record of each partition that may not have been written.
@@ -116,6 +120,8 @@ impl<'a> Reading<'a> {
     ) -> Reading<'a> {
         let now = Instant::now();
         let watches = request.by_group && session.terminals.stderr && !session.compat() && !session.quiet();
+        // A key with a schema can only be compared after decoding, which happens when it is printed.
+        let only_key = search.key.as_ref().filter(|_| search.decoding.is_none()).map(|key| key.bytes.clone());
         Reading {
             request,
             start,
@@ -124,6 +130,8 @@ impl<'a> Reading<'a> {
             finder,
             stop,
             printer: Printer::new(session, request, stop, decoding, search),
+            latest: request.latest_limit.map(|limit| Latest::new(limit, only_key)),
+            notices: notices::Notices::default(),
             has_explained: false,
             unwritten: BTreeMap::new(),
             in_pipe: InPipe::default(),
@@ -143,7 +151,24 @@ impl<'a> Reading<'a> {
     /// still contain formatted records.
     pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> End {
         let Err(end) = self.try_run(session, writer).await;
+        // After an incomplete read, any value that `--latest` has collected may be outdated.
+        let end = match (end, self.latest.take()) {
+            (End::Done, Some(latest)) => self.print_latest(session, writer, latest).await.err().unwrap_or(End::Done),
+            (End::Idle, Some(_)) => End::Failed(Failure::new("timed out before the end of the topic").advise("raise --timeout-ms").into()),
+            (end, _) => end,
+        };
         self.printer.ended(end)
+    }
+
+    async fn print_latest(&mut self, session: &mut Session, writer: &mut Writer, latest: Latest) -> Result<(), End> {
+        self.printer.progress.hide();
+        for record in latest.finish(session) {
+            self.printer.print_all(session, &[record]).await?;
+            if self.printer.is_due() {
+                self.printer.hand_over(writer).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Tells the user what a search has left out since the last call, and why it may be wrong.
@@ -164,7 +189,7 @@ impl<'a> Reading<'a> {
 
     /// Returns whether a user watches a search of old records that has found nothing, and goes on.
     fn owes_explanation(&self) -> bool {
-        let is_watched = self.request.is_search && self.printer.progress.is_wanted() && !self.request.by_group;
+        let is_watched = self.request.is_search && self.printer.progress.is_wanted() && !self.request.by_group && self.latest.is_none();
         is_watched && !self.has_explained && self.printer.count == 0 && self.ends.is_none() && !self.began_at_end()
     }
 
@@ -183,6 +208,7 @@ impl<'a> Reading<'a> {
                 Ending::No => {}
                 ending => return Err(End::Stopped(ending)),
             }
+            self.report_resets(session).await;
             if !self.poll(session, Duration::ZERO).await? {
                 self.printer.hand_over(writer).await?;
                 tokio::select! {
@@ -195,6 +221,7 @@ impl<'a> Reading<'a> {
                 }
             }
             self.idle_since = Instant::now();
+            self.notices.is_screen_empty = false;
             if self.request.by_group {
                 let bytes = self.printer.buffer.len();
                 self.printer.hand_over(writer).await?;
@@ -222,9 +249,15 @@ impl<'a> Reading<'a> {
         // instead of copied.
         let (count_before, bytes_before) = (self.printer.count, self.printer.buffer.len());
         let mut lent = Lent::default();
+        let visiting = async {
+            match self.latest {
+                Some(_) => consumer.poll_visit(wait, |record| self.take_lent::<true>(session, record, &mut lent)).await,
+                None => consumer.poll_visit(wait, |record| self.take_lent::<false>(session, record, &mut lent)).await,
+            }
+        };
         let found = tokio::select! {
             biased;
-            count = consumer.poll_visit(wait, |record| self.take_lent(session, record, &mut lent)) => count? > 0,
+            count = visiting => count? > 0,
             ending = stop.wait() => return Err(End::Stopped(ending)),
         };
         if let Err(end) = self.printer.print_all(session, &lent.waiting).await {
@@ -242,8 +275,8 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Formats a record unless it is after the end of its partition.
-    fn take_lent(&mut self, session: &mut Session, lent: &LentRecord<'_>, outcome: &mut Lent) {
+    /// Formats a record, or with `LATEST` collects it, unless it is after the end of its partition.
+    fn take_lent<const LATEST: bool>(&mut self, session: &mut Session, lent: &LentRecord<'_>, outcome: &mut Lent) {
         if outcome.end.is_some() {
             return;
         }
@@ -281,6 +314,13 @@ impl<'a> Reading<'a> {
             headers: &headers,
             shown: AS_BYTES,
         };
+        if LATEST {
+            self.printer.progress.scan();
+            if let Some(latest) = self.latest.as_mut().filter(|_| self.request.to.is_none_or(|to| record.timestamp < to)) {
+                outcome.end = latest.add(topic_partition, &to_print).err().map(End::Failed);
+            }
+            return;
+        }
         let is_done = if outcome.waiting.is_empty() { self.printer.print_one(session, &to_print) } else { Ok(false) };
         match is_done {
             Ok(true) => {}

@@ -23,11 +23,11 @@ const DESERIALIZERS: [&str; 3] = [
 
 /// Returns the flags that this file reads.
 pub(crate) fn args() -> Vec<clap::Arg> {
-    let decode = value("decode", "WHEN", "Whether to print records with a schema id as JSON [default: auto]")
-        .value_parser(["auto", "always", "never"])
-        .long_help(
-            "Whether to print records with a schema id as JSON. auto does so if a registry is known. But if only a file, a profile or \
-             the environment names it, --output json and a --format with lengths keep the bytes in a pipe [default: auto]",
+    let decode =
+        value("decode", "WHEN", "When to decode records with a schema as JSON").value_parser(["auto", "always", "never"]).long_help(
+            "When to decode records with a schema as JSON. 'auto' decodes them if a registry is configured. If the registry comes \
+                 from a file, a profile or the environment, piped --output json and --format with lengths keep the raw bytes \
+                 [default: auto]",
         );
     schema_registry::args().into_iter().chain([decode]).chain(schema_options::file_args()).collect()
 }

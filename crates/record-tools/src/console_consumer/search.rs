@@ -24,13 +24,13 @@ use crate::to_print::{Shown, ToPrint};
 /// Returns the flags about fields.
 pub(crate) fn args() -> [clap::Arg; 3] {
     [
-        value("where", "CONDITION", "Only records for which this holds, in jq's language: '.amount > 100'").long_help(
-            "Only records for which this holds, in jq's language: '.amount > 100'. The dot is the value, as JSON or decoded by its \
-             schema; there are also $key, $headers, $topic, $partition, $offset and $timestamp. May be repeated. Records that are not \
-             JSON, or on which the condition fails, are left out and counted",
+        value("where", "CONDITION", "Filter with a jq condition: '.amount > 100'").long_help(
+            "Filter with a jq condition: '.amount > 100'. The input is the value, parsed as JSON or decoded with its schema. \
+                 $key, $headers, $topic, $partition, $offset and $timestamp are also available. Can be repeated. Records that are not \
+                 JSON or cause an error are skipped and counted",
         ),
-        value("select", "FILTER", "Print this in the place of the value, in jq's language: '{id, amount, $offset}'"),
-        flag("raw-output", "Print the strings that --select gives without quotes, as jq -r does"),
+        value("select", "FILTER", "Transform values with a jq filter: '{id, amount}'"),
+        flag("raw-output", "Print --select strings without quotes, like jq -r"),
     ]
 }
 
@@ -61,7 +61,7 @@ impl Search {
         }
         options.conflict("all-partitions", &["partition"])?;
         if options.has("raw-output") && !options.has("select") {
-            return Err(Usage::new("--raw-output is for the strings of --select; values are printed as they are anyway"));
+            return Err(Usage::new("--raw-output requires --select"));
         }
         Ok(Search {
             key_text: key_text.map(str::to_owned),

@@ -113,8 +113,12 @@ impl<'a> Encoding<'a> {
     }
 
     /// Encodes the record of a line. The inner error is about the line.
-    pub(super) async fn encode(&mut self, record: &ProducerRecord<'_>, unit: &str, line: u64) -> anyhow::Result<Result<Encoded, Failure>> {
-        let mut encoded = self.convert(record, unit, line);
+    pub(super) async fn encode(
+        &mut self,
+        record: &ProducerRecord<'_>,
+        place: &dyn Fn() -> String,
+    ) -> anyhow::Result<Result<Encoded, Failure>> {
+        let mut encoded = self.convert(record, place);
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             if encoded.is_ok()
                 && bytes.is_some()
@@ -123,13 +127,13 @@ impl<'a> Encoding<'a> {
                 let Unpublished { schema, subject, publication, permit } = unpublished;
                 let registered = schema.publish(registry(self.schemas)?, &subject, publication, self.schemas.normalize).await?;
                 self.encoders[at] = Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(permit, &registered, choice.place)?);
-                encoded = self.convert(record, unit, line);
+                encoded = self.convert(record, place);
             }
         }
         Ok(encoded)
     }
 
-    fn convert(&self, record: &ProducerRecord<'_>, unit: &str, line: u64) -> Result<Encoded, Failure> {
+    fn convert(&self, record: &ProducerRecord<'_>, place: &dyn Fn() -> String) -> Result<Encoded, Failure> {
         let mut encoded = Encoded { parts: [None, None], headers: record.headers.to_vec() };
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             let (Some(encoder), Some(bytes)) = (&self.encoders[at], bytes) else { continue };
@@ -139,7 +143,7 @@ impl<'a> Encoding<'a> {
                 continue;
             }
             let mistake = |reason: String| {
-                let failure = Failure::new(format!("{unit} {line}: the {} {reason}", part.name()));
+                let failure = Failure::new(format!("{}: the {} {reason}", place(), part.name()));
                 if is_found_key { failure.advise("the topic's keys have a subject; --plain-keys sends them as they are") } else { failure }
             };
             let text = std::str::from_utf8(bytes).map_err(|_| match mistake("is not UTF-8".to_owned()) {
@@ -156,7 +160,7 @@ impl<'a> Encoding<'a> {
             encoded.headers.extend(encoder.header().cloned());
         }
         if let (Some(size), Some(key)) = (self.schemas.key_size, record.key) {
-            let mistake = || Failure::new(format!("{unit} {line}: the key '{}' is not a whole number of {size} bytes", excerpt(key)));
+            let mistake = || Failure::new(format!("{}: the key '{}' is not a whole number of {size} bytes", place(), excerpt(key)));
             encoded.parts[0] = Some(big_endian(key, size).ok_or_else(mistake)?);
         }
         Ok(encoded)

@@ -31,17 +31,19 @@ const MAX_BACKLOG: Duration = Duration::from_secs(1);
 /// Returns the flags that this file reads.
 pub(super) fn args() -> [Arg; 6] {
     [
-        optional_value("generate", "SOURCE", "Make up records: from a quickstart such as pageviews or users, or from a schema file")
-            .long_help(format!(
-                "Make up the records, in place of reading standard input. SOURCE is a file with an Avro schema or a JSON Schema, or a \
-                 quickstart. Without it they follow --sample, or else the values' schema. The quickstarts: {}",
-                quickstarts::NAMES.join(", ")
-            )),
-        value("sample", "FILE", "With --generate: imitate the JSON records in this file, or this JSON object"),
-        value("generate-key", "FIELD", "With --generate: the field that is also the key [default: a quickstart's own]"),
-        value("count", "N", "With --generate: end after this many records [default: at Ctrl-C]"),
-        value("rate", "RECORDS/S", "With --generate: records in a second [default: 10; with --count, no limit]"),
-        value("seed", "N", "With --generate: the same number gives the same records [default: random]"),
+        optional_value("generate", "SOURCE", "Generate test records from a quickstart or schema").long_help(format!(
+            "Generate test records instead of reading standard input. SOURCE is a file with an Avro schema or a JSON Schema, or a \
+                 quickstart. Without it, --sample or the value schema is used. Quickstarts: {}",
+            quickstarts::NAMES.join(", ")
+        )),
+        value("sample", "FILE", "Generate records like this JSON file or object")
+            .long_help("Generate records like this JSON file or object. Requires --generate"),
+        value("generate-key", "FIELD", "Use this generated field as the key")
+            .long_help("Use this generated field as the key [default: the quickstart's key field]"),
+        value("count", "N", "Number of records to generate [default: unlimited]"),
+        value("rate", "RECORDS/S", "Records to generate per second")
+            .long_help("Records to generate per second [default: 10, or unlimited with --count]"),
+        value("seed", "N", "Random seed, to generate the same records again"),
     ]
 }
 
@@ -157,7 +159,7 @@ impl Generated {
         };
         let keys = match (&generation.key_field, of_keys) {
             (Some(name), _) if !values.has_field(name) => {
-                return Err(Usage(format!("--generate-key: the records have no field '{}' at their top", excerpt(name))).into());
+                return Err(Usage(format!("--generate-key: the records have no top-level field '{}'", excerpt(name))).into());
             }
             (Some(name), _) => Keys::Field { name: name.clone(), as_json: of_keys.is_some() },
             (None, Some(schema)) if !generation.has_fixed_key => Keys::Generated(Box::new(generator(session, schema, Unions::Named)?)),
@@ -167,7 +169,7 @@ impl Generated {
             && session.terminals.stderr
             && !session.quiet()
         {
-            session.warn(format_args!("generating {rate} records a second; Ctrl-C ends it"));
+            session.warn(format_args!("generating {rate} records per second; press Ctrl-C to stop"));
         }
         let random = generation.seed.map_or_else(Random::from_entropy, |seed| Random::new(seed.cast_unsigned()));
         let pause = generation.rate.map(|rate| Duration::from_secs_f64(1.0 / rate));

@@ -112,6 +112,19 @@ impl Lines {
     }
 }
 
+/// Returns a notice if the first block suggests that the input is not one record per line.
+pub(super) fn misfit_notice(block: &[u8]) -> Option<&'static str> {
+    let mut rest = block.strip_prefix("\u{feff}".as_bytes()).unwrap_or(block).trim_ascii_start();
+    let first = Lines::default().next(&mut rest)?.trim_ascii();
+    if matches!(first, [b'{' | b'['] | b"[{" | b"[ {" | [b'{', b'"', .., b',' | b'{' | b'['] | [b'[', b'{', .., b',']) {
+        Some("the input looks like multi-line JSON, but each line is sent as a record; use --input values to send whole documents")
+    } else if !rest.is_empty() && block.contains(&0) {
+        Some("the input looks binary, but each line is sent as a record; use --file to send it as one record")
+    } else {
+        None
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

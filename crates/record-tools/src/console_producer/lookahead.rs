@@ -4,12 +4,14 @@
 //! A pipe can be read only once, so its records are checked one by one as they arrive.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
+use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
 
 use serde::Deserialize;
 use tokio::sync::oneshot;
 
+use super::source;
 use crate::common::text::Utf8Reader;
+use crate::record_json::exported;
 
 /// A longer line is read in pieces, which are not records, so that it cannot use all memory.
 const LONGEST: u64 = 8 << 20;
@@ -19,42 +21,30 @@ struct Place {
     partition: Option<i32>,
 }
 
-/// Returns how many partitions the records on standard input need, or `None` if it is not a file or
+/// Returns how many partitions the records in a file need, or `None` if it is not a regular file or
 /// they name no partitions.
-pub(super) async fn partitions_needed() -> Option<i32> {
+pub(super) async fn partitions_needed(path: &str) -> Option<i32> {
+    source::size(path).ok()??;
+    let file = source::open(path).ok()?;
     let (send, needed) = oneshot::channel();
     // This needs its own thread, because a runtime waits for its blocking threads even after
     // Ctrl-C.
-    std::thread::spawn(move || send.send(standard_input().and_then(look_through)));
+    std::thread::spawn(move || send.send(look_through(file)));
     needed.await.ok().flatten()
-}
-
-#[cfg(unix)]
-fn standard_input() -> Option<File> {
-    use std::os::fd::AsFd;
-    Some(File::from(io::stdin().as_fd().try_clone_to_owned().ok()?))
-}
-
-#[cfg(not(unix))]
-fn standard_input() -> Option<File> {
-    None
 }
 
 /// Returns the number of partitions that a file's records need, and restores the position in the
 /// file.
 fn look_through(mut file: File) -> Option<i32> {
-    if !file.metadata().ok()?.is_file() {
-        return None;
-    }
     let start = file.stream_position().ok()?;
     // Lines that are not records are skipped here and reported later, when they are sent.
-    let partition = |line: Vec<u8>| serde_json::from_slice::<Place>(&line).ok()?.partition;
-    let mut input = BufReader::new(Utf8Reader::new(&file));
-    let lines = std::iter::from_fn(move || {
-        let mut line = Vec::new();
-        (input.by_ref().take(LONGEST).read_until(b'\n', &mut line).ok()? > 0).then_some(line)
-    });
-    let largest = lines.filter_map(partition).max();
+    let partition = |line: &[u8]| exported::partition(line).or_else(|| serde_json::from_slice::<Place>(line).ok()?.partition);
+    let mut input = BufReader::with_capacity(128 << 10, Utf8Reader::new(&file));
+    let (mut line, mut largest) = (Vec::new(), None);
+    while input.by_ref().take(LONGEST).read_until(b'\n', &mut line).is_ok_and(|count| count > 0) {
+        largest = largest.max(partition(&line));
+        line.clear();
+    }
     file.seek(SeekFrom::Start(start)).ok()?;
     largest?.checked_add(1)
 }

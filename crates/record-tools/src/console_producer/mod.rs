@@ -5,7 +5,7 @@
 //! does not exist, it reports an error before it sends anything. It keeps bytes that are not UTF-8,
 //! and uses the client's defaults for missing flags.
 //!
-//! Beyond Kafka's tool: JSON records, fixed keys, headers, partitions and timestamps, deletions,
+//! Beyond Kafka's tool: files, CSV, JSON, fixed keys, headers, partitions and timestamps, deletions,
 //! generated records, and on a terminal a line editor and partitions that take turns for lines
 //! without a key.
 //!
@@ -18,7 +18,9 @@
 
 mod destination;
 mod encoding;
+mod files;
 mod generate;
+mod import;
 mod input;
 mod json_input;
 mod lookahead;
@@ -26,6 +28,8 @@ mod options;
 mod prompt;
 mod reader;
 mod schemas;
+mod source;
+mod split;
 mod template_reader;
 mod topic_configs;
 
@@ -49,19 +53,21 @@ use input::{Blocks, Lines};
 use json_input::Records;
 use options::{Input, Request};
 use prompt::{Prompt, Typed};
+use source::Source;
 
 use super::args::Options;
 use super::exit::{Exit, Failure};
 use super::lost_brokers::Notices;
 use super::output::{Format, print_json};
-use super::record_json::{self, RecordJsonError, RecordRead};
+use super::record_json::exported;
 use super::session::Session;
 use super::signals::{Signals, end_if_stuck};
 use super::{Parser, Tool, connect};
 use crate::client::producer::{Producer, ProducerRecord};
 use crate::client::{ApiError, ClientConfig, ClientError, TransactionError};
 use crate::common::clock::{Clock, SystemClock};
-use crate::common::text::{self, Utf8Reader};
+use crate::common::text::Utf8Reader;
+use crate::console_consumer::progress::{Progress, record_count};
 use crate::protocol::batch::RecordHeader;
 use crate::protocol::error_code::ErrorCode;
 
@@ -111,25 +117,35 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
         Input::Generated(generation) => Some(Generated::new(session, generation, encoding.as_ref().map_or([None; 2], Encoding::loaded))?),
         _ => None,
     };
+    let has_schema = encoding.as_ref().is_some_and(|encoding| encoding.parts()[1]);
+    let input_bytes = files::check(request, (!has_schema).then(|| config.size("max.request.size")))?;
     let connecting = connect::reach_or_begin::<Producer>(session, config, Some(connect::call_limit(config)));
     let producer = tokio::select! {
         producer = connecting => producer?,
         exit = signals.next() => return Ok(exit),
     };
-    let is_typed = session.terminals.stdin && session.terminals.stdout && !session.compat() && generated.is_none();
+    let is_typed =
+        session.terminals.stdin && session.terminals.stdout && !session.compat() && generated.is_none() && request.reads_stdin_lines();
     let _printing = (!is_typed).then(|| session.tell_of_lost_brokers(producer.cluster()));
-    let mut sending = Sending::new(&producer, request, config, is_typed, encoding);
+    let is_watched = session.terminals.stderr && !session.quiet() && !session.compat() && !is_typed;
+    let reads_terminal = session.terminals.stdin && request.paths == [source::STDIN];
+    if is_watched && reads_terminal && request.split.is_some() {
+        session.warn("reading from the terminal; press Ctrl-D to finish");
+    }
+    let progress = Progress::of_input(is_watched && !reads_terminal, input_bytes);
+    let mut sending = Sending::new(&producer, request, config, is_typed, encoding, progress);
     let mut ended = tokio::select! {
         result = sending.all(session, generated) => result,
         exit = signals.next() => Ok(Some(exit)),
     };
+    sending.progress.hide();
     if let Ok(None) | Err(_) = ended {
         let flushing = async {
             if is_typed {
-                let notice = "the last records are not delivered yet; Ctrl-C gives them up";
+                let notice = "the last records are not delivered yet; press Ctrl-C to discard them";
                 session.patiently("Sending the last records", notice, producer.flush()).await;
             } else {
-                producer.flush().await;
+                session.with_progress("Sending the last records", producer.flush()).await;
             }
         };
         tokio::select! {
@@ -137,15 +153,22 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
             exit = signals.next() => ended = Ok(Some(exit)),
         }
     }
-    let Sending { outcomes, accepted, .. } = sending;
+    let Sending { outcomes, accepted, has_sync_failure, .. } = sending;
     let is_interrupted = matches!(ended, Ok(Some(_)));
-    tokio::select! {
-        _ = producer.close(if is_interrupted { HURRY } else { CLOSE_WITHIN }) => {}
+    let is_closed = tokio::select! {
+        _ = producer.close(if is_interrupted { HURRY } else { CLOSE_WITHIN }) => true,
         // A second Ctrl-C ends the tool immediately.
-        _ = signals.next() => {}
-    }
+        _ = signals.next() => false,
+    };
     drop(producer);
-    let failed = outcomes.summary(accepted, request.input.unit());
+    let sent = accepted.saturating_sub(outcomes.failed() + u64::from(has_sync_failure));
+    // Scripts that pipe lines into Kafka's tool get no additional text.
+    let reports_partial = is_watched || request.is_short || !request.reads_stdin_lines();
+    if is_closed && if ended.is_err() { reports_partial && sent > 0 } else { is_watched && session.format() != Format::Json } {
+        let topic = request.topic.as_ref().map(|topic| format!(" to {topic}")).unwrap_or_default();
+        let _ = writeln!(session.err, "Sent {}{topic}{}.", record_count(sent), if ended.is_err() { " before the error" } else { "" });
+    }
+    let failed = outcomes.summary(accepted, request);
     if let Some(failure) = &failed {
         session.report(failure);
     }
@@ -180,11 +203,11 @@ impl Outcomes {
     }
 
     /// Returns how many records were lost and why the first one was, or `None` if none was lost.
-    fn summary(&self, offered: u64, unit: &str) -> Option<anyhow::Error> {
+    fn summary(&self, offered: u64, request: &Request) -> Option<anyhow::Error> {
         let first = self.first.lock().unwrap_or_else(PoisonError::into_inner);
         let (line, error) = first.as_ref()?;
         let mut why = match error {
-            ClientError::Closed(_) => "no broker took it before the end".to_owned(),
+            ClientError::Closed(_) => "interrupted before it was acknowledged".to_owned(),
             error => error.to_string(),
         };
         if error.is(ErrorCode::MessageTooLarge) {
@@ -192,9 +215,10 @@ impl Outcomes {
                 if why.contains("max.request.size") { "raise it with --command-property" } else { "raise the topic's max.message.bytes" };
             why = format!("{}; {limit}", why.trim_end_matches('.'));
         }
+        let place = request.place(*line);
         let summary = match self.failed() {
-            1 => format!("{unit} {line} was not delivered: {why}"),
-            failed => format!("{failed} of {offered} records were not delivered, beginning with {unit} {line}: {why}"),
+            1 => format!("{place} was not delivered: {why}"),
+            failed => format!("{failed} of {offered} records were not delivered, beginning with {place}: {why}"),
         };
         Some(Failure::new(summary).caused_by(error).into())
     }
@@ -216,12 +240,17 @@ struct Sending<'a> {
     by_schema: [bool; 2],
     /// The number of records that were passed to the producer.
     accepted: u64,
+    /// Whether the last of them failed with `--sync`, which `outcomes` does not count.
+    has_sync_failure: bool,
+    progress: Progress,
+    bytes_read: Arc<AtomicU64>,
     /// The number of the current line, counted from 1.
     line: u64,
     /// `max.request.size`, which no record can exceed.
     max_size: usize,
     /// Collects JSON records that are spread over several lines.
     records: Records,
+    exported: exported::Parser,
     /// Whether a line was read as Latin-1 because it is not UTF-8.
     is_latin1: bool,
     /// The headers of the current record. All records reuse this list, which saves allocations.
@@ -239,6 +268,7 @@ impl<'a> Sending<'a> {
         config: &ClientConfig,
         is_typed: bool,
         encoding: Option<Encoding<'a>>,
+        progress: Progress,
     ) -> Sending<'a> {
         let outcomes = Arc::<Outcomes>::default();
         let told = Arc::clone(&outcomes);
@@ -253,9 +283,13 @@ impl<'a> Sending<'a> {
             by_schema: encoding.as_ref().map_or([false; 2], Encoding::parts),
             encoding,
             accepted: 0,
+            has_sync_failure: false,
+            progress,
+            bytes_read: Arc::default(),
             line: 0,
             max_size: config.size("max.request.size"),
             records: Records::default(),
+            exported: exported::Parser::default(),
             is_latin1: false,
             headers: Vec::new(),
             read_ms: None,
@@ -277,6 +311,9 @@ impl<'a> Sending<'a> {
         if matches!(self.request.input, Input::OneTombstone) {
             self.line(session, &[]).await?;
             return Ok(None);
+        }
+        if let Some(split) = &self.request.split {
+            return Box::pin(self.send_split(session, split)).await.map(|()| None);
         }
         let exit = if self.is_typed { self.typed(session).await? } else { self.piped(session).await.map(|()| None)? };
         self.records.finish()?;
@@ -335,7 +372,7 @@ impl<'a> Sending<'a> {
     }
 
     fn report_failures(&self, session: &mut Session) {
-        if let Some(summary) = self.outcomes.summary(self.accepted, self.request.input.unit()) {
+        if let Some(summary) = self.outcomes.summary(self.accepted, self.request) {
             session.report(&summary);
         }
     }
@@ -343,18 +380,21 @@ impl<'a> Sending<'a> {
     /// Sends the lines of a pipe or file. In the compatible mode this also reads a terminal, as
     /// Kafka's tool does.
     async fn piped(&mut self, session: &mut Session) -> anyhow::Result<()> {
-        let prompts = session.terminals.stdin && session.terminals.stdout;
+        let path = &self.request.paths[0];
+        let unreadable = || format!("cannot read {}", source::name(path));
+        let prompts = session.terminals.stdin && session.terminals.stdout && self.request.reads_stdin_lines();
         let keeps_partitions = matches!(self.request.input, Input::Json) && self.request.partition.is_none() && !self.request.repartition;
         if keeps_partitions && self.request.topic.is_some() && !session.compat() {
-            let needed = session.with_progress("Looking through the records", lookahead::partitions_needed()).await;
+            let needed = session.with_progress("Scanning the input", lookahead::partitions_needed(path)).await;
             self.destination.expect(needed);
         }
+        let source = Source::new(path, &self.bytes_read);
         let blocks = if self.reads_json() {
-            Blocks::read(Utf8Reader::new(io::stdin()), self.longest_line())
+            Blocks::read(Utf8Reader::new(source), self.longest_line())
         } else {
-            Blocks::read(io::stdin(), self.longest_line())
+            Blocks::read(source, self.longest_line())
         };
-        let mut blocks = blocks.context("cannot read standard input")?;
+        let mut blocks = blocks.with_context(unreadable)?;
         let mut lines = Lines::default();
         let mut is_in_long_line = false;
         loop {
@@ -363,15 +403,23 @@ impl<'a> Sending<'a> {
             }
             let outcomes = Arc::clone(&self.outcomes);
             let block = tokio::select! {
-                block = blocks.next() => block.context("cannot read standard input")?,
-                () = outcomes.news.notified(), if session.terminals.stdin => {
+                block = blocks.next() => block.with_context(unreadable)?,
+                () = outcomes.news.notified(), if session.terminals.stdin && self.request.reads_stdin_lines() => {
                     self.report_failures(session);
                     continue;
                 }
             };
             let Some(block) = block else { return Ok(()) };
             if self.line == 0 && !session.compat() && (block.starts_with(b"\xff\xfe") || block.starts_with(b"\xfe\xff")) {
-                session.warn("standard input is UTF-16, and its bytes are sent as they are; save it as UTF-8 to send text");
+                session.warn(format_args!(
+                    "{} is UTF-16, and its bytes are sent as they are; save it as UTF-8 to send text",
+                    source::name(path)
+                ));
+            } else if self.line == 0
+                && self.request.checks_lines
+                && let Some(notice) = input::misfit_notice(&block)
+            {
+                session.warn(notice);
             }
             let mut rest = block.as_slice();
             self.read_ms = None;
@@ -394,10 +442,15 @@ impl<'a> Sending<'a> {
                 }
             }
             blocks.done(block);
+            self.show_progress();
             // The code above may never have to wait, so this lets the runtime handle signals and
             // run the producer's task.
             tokio::task::yield_now().await;
         }
+    }
+
+    fn show_progress(&mut self) {
+        self.progress.set_input(self.accepted, self.bytes_read.load(Ordering::Relaxed));
     }
 
     fn reads_json(&self) -> bool {
@@ -478,9 +531,22 @@ impl<'a> Sending<'a> {
             }
             Input::Generated(_) => unreachable!("generated records have no lines"),
             Input::Json => {
-                if let Err(error) = self.json_line(session, line).await? {
+                let mut parser = std::mem::take(&mut self.exported);
+                if self.encoding.is_none()
+                    && self.records.is_empty()
+                    && let Some(record) = parser.parse(line, &mut headers)
+                {
+                    headers.extend_from_slice(&request.headers);
+                    self.offer(
+                        session,
+                        import::with_overrides(request, ProducerRecord { headers: &headers, ..record }),
+                        Some(record.topic),
+                    )
+                    .await?;
+                } else if let Err(error) = self.json_line(session, line).await? {
                     self.not_a_record(session, error)?;
                 }
+                self.exported = parser;
             }
         }
         self.headers = headers;
@@ -497,95 +563,6 @@ impl<'a> Sending<'a> {
         Ok(())
     }
 
-    /// Sends the record in this line, or the records that end on it. The inner error is about the
-    /// line.
-    async fn json_line(&mut self, session: &mut Session, line: &[u8]) -> anyhow::Result<anyhow::Result<()>> {
-        let decoded;
-        let line = if std::str::from_utf8(line).is_ok() {
-            line
-        } else {
-            if !std::mem::replace(&mut self.is_latin1, true) {
-                session.warn(format_args!("line {} is not UTF-8, so it is read as Latin-1", self.line));
-            }
-            decoded = text::decode(line);
-            decoded.as_bytes()
-        };
-        if self.records.is_empty() {
-            if line.iter().all(u8::is_ascii_whitespace) {
-                return Ok(Ok(()));
-            }
-            match self.read_json(line, self.line) {
-                Ok(record) => return self.json_record(session, record).await,
-                Err(error) if !error.may_go_on() => return Ok(Err(error.into())),
-                Err(_) => {}
-            }
-        } else if self.records.has_begun() && line.starts_with(b"{") && self.read_json(line, self.line).is_ok() {
-            // Programs indent the lines of a record that they spread over several lines. This line
-            // is a whole record, so the record before it is incomplete.
-            let error = self.records.unfinished();
-            self.records = Records::default();
-            return Ok(Err(error.into()));
-        }
-        let Some(ended) = self.records.take(line, self.line) else {
-            self.records = Records::default();
-            let error = self.read_json(line, self.line).err().map_or_else(|| Failure::new("not a record").into(), Into::into);
-            return Ok(Err(error));
-        };
-        self.json_records(session, ended).await
-    }
-
-    /// Parses a JSON record. A key that was exported without a schema is a mistake only if the user
-    /// has named one.
-    fn read_json(&mut self, text: &[u8], line: u64) -> Result<RecordRead, RecordJsonError> {
-        let read = record_json::read(text, line, self.by_schema);
-        let Some(encoding) = self.encoding.as_mut().filter(|encoding| encoding.has_found_key_schema()) else { return read };
-        encoding.has_stored_key = read.is_err() && self.request.key.is_none();
-        read.or_else(|error| record_json::read(text, line, [false, self.by_schema[1]]).map_err(|_| error))
-    }
-
-    /// Sends the records that [`Records`] has collected.
-    async fn json_records(&mut self, session: &mut Session, ended: Vec<(u64, Vec<u8>)>) -> anyhow::Result<anyhow::Result<()>> {
-        let longest = self.longest_line();
-        self.records.limit(longest);
-        for (line, text) in ended {
-            if text.is_empty() || text.len() > longest {
-                self.too_long(line)?;
-                continue;
-            }
-            let record = match self.read_json(&text, line) {
-                Ok(record) => record,
-                Err(error) => return Ok(Err(error.into())),
-            };
-            if let Err(error) = self.json_record(session, record).await? {
-                return Ok(Err(error));
-            }
-        }
-        Ok(Ok(()))
-    }
-
-    async fn json_record(&mut self, session: &mut Session, mut read: RecordRead) -> anyhow::Result<anyhow::Result<()>> {
-        let request = self.request;
-        let Some(topic) = request.topic.as_deref().or(read.topic.as_deref()) else {
-            let failure = Failure::new(format!("line {}: topic is missing", self.line)).advise("--topic sets it for all records");
-            return Ok(Err(failure.into()));
-        };
-        read.headers.extend_from_slice(&request.headers);
-        let own_partition = read.partition.filter(|_| !request.repartition);
-        let record = ProducerRecord {
-            topic,
-            partition: request.partition.or(own_partition),
-            timestamp: request.timestamp.or(read.timestamp),
-            key: request.key.as_deref().or(read.key.as_deref()),
-            value: read.value.as_deref(),
-            headers: &read.headers,
-        };
-        if let Some(encoding) = &mut self.encoding {
-            encoding.warn_of_stored_key(session, &record, self.line);
-        }
-        self.offer(session, record, Some(read.topic.as_deref().unwrap_or(topic))).await?;
-        Ok(Ok(()))
-    }
-
     /// Passes a record to the producer. `original` is the topic from which a JSON record was
     /// exported.
     async fn offer(&mut self, session: &mut Session, record: ProducerRecord<'_>, original: Option<&str>) -> anyhow::Result<()> {
@@ -594,11 +571,12 @@ impl<'a> Sending<'a> {
         if !session.compat() && !self.destination.is_known(&record) {
             let source = original.filter(|_| self.request.partition.is_none());
             let asked = Asked { record, line: self.line, source, original, sent: self.accepted };
+            self.progress.hide();
             // Boxing this rare call keeps the future small that runs for every record.
             Box::pin(self.destination.check(session, &asked)).await?;
         }
         let encoded = match &mut self.encoding {
-            Some(encoding) => Some(Box::pin(encoding.encode(&record, self.request.input.unit(), self.line)).await?),
+            Some(encoding) => Some(Box::pin(encoding.encode(&record, &|| self.request.place(self.line))).await?),
             None => None,
         };
         let mut record = match &encoded {
@@ -612,12 +590,12 @@ impl<'a> Sending<'a> {
         self.accepted += 1;
         let line = self.line;
         if self.request.sync {
-            let unit = self.request.input.unit();
             let sent = match self.producer.send(record).await {
                 Ok(delivery) => delivery.wait().await,
                 Err(error) => Err(error),
             };
-            sent.map_err(|error| Failure::new(format!("{unit} {line} was not delivered: {error}")).caused_by(&error))?;
+            self.has_sync_failure = sent.is_err();
+            sent.map_err(|error| Failure::new(format!("{} was not delivered: {error}", self.request.place(line))).caused_by(&error))?;
             return Ok(());
         }
         match self.producer.send_tagged(record, line).await {
@@ -625,7 +603,7 @@ impl<'a> Sending<'a> {
             Err(error @ ClientError::Transaction(TransactionError::InvalidState(_))) => {
                 self.accepted -= 1;
                 let failure = Failure::new(error.to_string());
-                return Err(failure.advise("this tool begins no transactions: leave transactional.id out").into());
+                return Err(failure.advise("this tool does not support transactions; remove transactional.id").into());
             }
             Err(error) => self.outcomes.fail(line, error),
         }

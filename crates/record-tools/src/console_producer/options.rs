@@ -15,6 +15,8 @@ use ottla_schema::SchemaType;
 use super::generate::{self, Generation};
 use super::reader::LineReader;
 use super::schemas::{self, Schemas};
+use super::source::{self, STDIN};
+use super::split::Split;
 use super::template_reader::TemplateReader;
 use crate::args::{self, Options, connection_args, file, flag, optional_value, value};
 use crate::client::{ClientConfig, ClientKind};
@@ -76,7 +78,7 @@ const SETTINGS: &[Setting] = &[
     setting("max-block-ms", "max.block.ms", "60000", Kind::Long),
 ];
 
-const READER_PROPERTY_HELP: &str = "A property of the line reader; may be repeated. With their defaults:\n  \
+const READER_PROPERTY_HELP: &str = "Set a line reader property. Can be repeated. The properties and their defaults:\n  \
      parse.key=false            a line is key, separator, value\n  \
      key.separator=\\t\n  \
      parse.headers=false        headers come first: h1:v1,h2:v2\n  \
@@ -87,31 +89,65 @@ const READER_PROPERTY_HELP: &str = "A property of the line reader; may be repeat
      ignore.error=false         true: a line without separators is a value";
 
 pub(crate) fn command() -> Command {
-    let command = args::command("kafka-console-producer", "Send records to a topic: each line of standard input is one")
+    let command = args::command("kafka-console-producer", "Send records to a topic")
+        .long_about(
+            "Send records to a Kafka topic. By default, each line of standard input becomes one record. Use --file to send whole \
+                 files, --input values for JSON documents and arrays, --input csv for spreadsheets, and --input json to import the \
+                 consumer's JSON output.\n\nInput is streamed. If a record is invalid, the records before it are still sent, and the \
+                 error names its line. The command waits for the brokers to acknowledge all records, and fails if any of them was not \
+                 delivered.",
+        )
         .args(connection_args())
         .next_help_heading("Records")
         .args([
-            value("topic", "TOPIC", "The topic to send to (with --input json: in place of the records' own)"),
-            value("input", "FORMAT", "What standard input holds [default: lines]").value_parser(["lines", "json"]).long_help(
-                "What standard input holds: lines, or json, one object a line as kafka-console-consumer --output json prints them: \
-                     {\"topic\", \"partition\", \"timestamp\", \"headers\": [{\"key\", \"value\"}], \"key\", \"value\"}, of which only \
-                     value is required. Bytes that are not text are {\"base64\": \"…\"} [default: lines]",
+            value("topic", "TOPIC", "Topic to send to")
+                .long_help("Topic to send to. With --input json, it overrides the topic in each record"),
+            file("file", "Send a file as one record").long_help(
+                "Send a file as one record. Can be repeated; '-' is standard input. With --input or --delimiter, the file is split \
+                 into records instead",
             ),
-            value("reader-property", "NAME=VALUE", "How a line becomes a record, such as parse.key=true; may be repeated")
-                .long_help(READER_PROPERTY_HELP),
-            file("reader-config", "Properties file for the line reader; --reader-property overrides it"),
-            value("format", "TEMPLATE", "How a line holds a record, as with kcat -f: '%k:%s'").long_help(
-                "How a line holds a record, in the tokens of kcat -f and of kafka-console-consumer --format: %s value, %k key, %h headers \
-                 (a=1,b=2), %t topic, %p partition, %T timestamp in milliseconds; %o is passed over. Each ends where the text after it begins",
+            value("input", "FORMAT", "Input format: lines, values (JSON), csv or json")
+                .value_parser(["lines", "values", "csv", "json"])
+                .long_help(
+                    "Input format: lines, values (JSON), csv or json. 'lines' sends each line. 'values' sends each JSON document, or each \
+                 element of an array. 'csv' sends each row as a JSON object of strings, unless a schema gives the types. 'json' \
+                 imports the output of the consumer's --output json: objects with a value, and optionally a key, headers, topic, \
+                 partition and timestamp [default: lines]",
+                ),
+            value("delimiter", "TEXT", "Split records at this text instead of newlines").long_help(
+                "Split records at this text instead of newlines. Accepts escapes such as \\n, \\t, \\0 and \\x1e. With --input csv, \
+                 it sets the column separator, which is otherwise detected",
             ),
-            value("key", "KEY", "The key of every record"),
-            value("header", "NAME:VALUE", "A header added to every record; may be repeated"),
-            flag("tombstone", "Delete keys: each line is a key, sent with a null value (with --key: only that one, without input)"),
-            value("partition", "N", "The partition of every record [default: by key, else spread]"),
-            flag("repartition", "With --input json: choose partitions by key, in place of the records' own"),
-            value("timestamp", "TIME", "The timestamp of every record: milliseconds since 1970, a date and time, -2h [default: now]"),
-            value("line-reader", "CLASS", "The class that takes lines apart; Kafka's own, or one of Confluent's three").hide(true),
-            value("property", "NAME=VALUE", "Former name of --reader-property").hide(true),
+            value("key-field", "FIELD", "Use this JSON field or CSV column as the key").long_help(
+                "Use this JSON field or CSV column as the key. Use dots for nested fields, as in customer.id. A record without it is \
+                 an error",
+            ),
+            value("header-line", "N", "Line number of the CSV header")
+                .long_help("Line number of the CSV header. Earlier lines are skipped [default: detected]"),
+            value("reader-property", "NAME=VALUE", "Set a line reader property, such as parse.key=true").long_help(READER_PROPERTY_HELP),
+            file("reader-config", "Read line reader properties from a file")
+                .long_help("Read line reader properties from a file. --reader-property takes precedence"),
+            value("format", "TEMPLATE", "Parse lines with a template, such as '%k:%s'").long_help(
+                "Parse lines with a template, such as '%k:%s'. The tokens are those of kcat -f: %s value, %k key, %h headers \
+                 (a=1,b=2), %t topic, %p partition, %T timestamp in milliseconds; %o is ignored. A field ends at the text that \
+                 follows it in the template",
+            ),
+            value("key", "KEY", "Key for all records"),
+            value("header", "NAME:VALUE", "Add a header to all records").long_help("Add a header to all records. Can be repeated"),
+            flag("tombstone", "Delete keys by sending null values").long_help(
+                "Delete keys by sending null values. Each input line is a key. With --key, only that key is deleted and no input is \
+                 read",
+            ),
+            value("partition", "N", "Send all records to this partition")
+                .long_help("Send all records to this partition [default: chosen by the partitioner]"),
+            flag("repartition", "Ignore the partitions in --input json")
+                .long_help("Ignore the partitions in --input json. The partitioner chooses them by key instead"),
+            value("timestamp", "TIME", "Timestamp for all records").long_help(
+                "Timestamp for all records. Accepts epoch milliseconds, a date and time, or a relative time such as -2h [default: \
+                 now]",
+            ),
+            value("line-reader", "CLASS", "Kafka or Confluent line reader class").hide(true),
+            value("property", "NAME=VALUE", "Deprecated alias for --reader-property").hide(true),
         ])
         .next_help_heading("Test data")
         .args(generate::args())
@@ -119,33 +155,33 @@ pub(crate) fn command() -> Command {
         .args(schemas::args())
         .next_help_heading("Producer")
         .args([
-            flag("sync", "Send one record at a time and wait for each"),
-            value(
-                "request-required-acks",
-                "ACKS",
-                "Which replicas must have a record before it counts as sent: all, 1 (the leader) or 0 (acks)",
-            ),
-            optional_value("compression-codec", "CODEC", "none, gzip, snappy, lz4 or zstd; gzip if left out (compression.type)"),
-            value("batch-size", "BYTES", "How many bytes of a partition's records to send together at most (batch.size)"),
-            value("timeout", "MS", "How long a record waits for others, to be sent together (linger.ms)"),
-            value("message-send-max-retries", "N", "How often a failed request is sent again (retries)"),
-            value("retry-backoff-ms", "MS", "How long to wait before that (retry.backoff.ms)"),
-            value("request-timeout-ms", "MS", "How long to wait for an answer (request.timeout.ms)"),
-            value("max-block-ms", "MS", "How long to wait for metadata or for room in the buffer (max.block.ms)"),
-            value("max-memory-bytes", "BYTES", "How many bytes of unsent records to buffer at most (buffer.memory)"),
-            value("metadata-expiry-ms", "MS", "How often to refresh metadata even when nothing has changed (metadata.max.age.ms)"),
-            value("socket-buffer-size", "BYTES", "The send buffer of the sockets (send.buffer.bytes)"),
-            value("max-partition-memory-bytes", "BYTES", "Former name of --batch-size").hide(true),
+            flag("sync", "Wait for each record before sending the next"),
+            value("request-required-acks", "ACKS", "Required acknowledgements: all, 1 or 0 (acks)"),
+            optional_value("compression-codec", "CODEC", "Compress with gzip, snappy, lz4, zstd or none")
+                .long_help("Compress with gzip, snappy, lz4, zstd or none. Without a value, gzip is used (compression.type)"),
+            value("batch-size", "BYTES", "Maximum batch size per partition (batch.size)"),
+            value("timeout", "MS", "Time to wait for a batch to fill (linger.ms)"),
+            value("message-send-max-retries", "N", "Number of retries for a failed request (retries)"),
+            value("retry-backoff-ms", "MS", "Delay between retries (retry.backoff.ms)"),
+            value("request-timeout-ms", "MS", "Request timeout (request.timeout.ms)"),
+            value("max-block-ms", "MS", "Timeout for metadata and buffer space (max.block.ms)"),
+            value("max-memory-bytes", "BYTES", "Buffer size for unsent records (buffer.memory)"),
+            value("metadata-expiry-ms", "MS", "Metadata refresh interval (metadata.max.age.ms)"),
+            value("socket-buffer-size", "BYTES", "TCP send buffer size (send.buffer.bytes)"),
+            value("max-partition-memory-bytes", "BYTES", "Deprecated alias for --batch-size").hide(true),
         ])
         .next_help_heading("Connection")
         .args([
-            value("command-property", "NAME=VALUE", "A property of the producer, which overrides --command-config; may be repeated"),
-            value("producer-property", "NAME=VALUE", "Former name of --command-property").hide(true),
-            file("producer.config", "Former name of --command-config").hide(true),
+            value("command-property", "NAME=VALUE", "Set a producer property")
+                .long_help("Set a producer property. Overrides --command-config. Can be repeated"),
+            value("producer-property", "NAME=VALUE", "Deprecated alias for --command-property").hide(true),
+            file("producer.config", "Deprecated alias for --command-config").hide(true),
         ])
         .after_help(
             "Examples:\n  \
              kafka-console-producer --bootstrap-server localhost:9092 --topic orders < orders.txt\n  \
+             kafka-console-producer --bootstrap-server localhost:9092 --topic orders --file order.json\n  \
+             kafka-console-producer --bootstrap-server localhost:9092 --topic orders --input csv --key-field id < orders.csv\n  \
              kafka-console-producer --bootstrap-server localhost:9092 --topic orders --reader-property parse.key=true\n  \
              kafka-console-producer --bootstrap-server localhost:9092 --topic orders --schema-registry http://localhost:8081\n  \
              kafka-console-producer --bootstrap-server localhost:9092 --topic orders --key 17 --tombstone",
@@ -168,11 +204,6 @@ pub(super) enum Input {
 }
 
 impl Input {
-    /// Returns what the numbers in messages count.
-    pub(super) fn unit(&self) -> &'static str {
-        if matches!(self, Input::Generated(_)) { "record" } else { "line" }
-    }
-
     /// Returns whether a line is taken apart, or is a key. Otherwise its bytes are the value.
     pub(super) fn has_fields(&self) -> bool {
         match self {
@@ -190,7 +221,15 @@ pub(super) struct Request {
     pub(super) topic: Option<String>,
     /// Whether a missing topic is an error, even if the brokers would create it.
     pub(super) needs_topic: bool,
+    /// Whether the command is `ottla produce`.
+    pub(super) is_short: bool,
     pub(super) input: Input,
+    /// The files to read. There is exactly one, unless each is a record.
+    pub(super) paths: Vec<String>,
+    /// How to split the input, if not by lines.
+    pub(super) split: Option<Split>,
+    /// Whether to point out input that was probably not meant to be split into lines.
+    pub(super) checks_lines: bool,
     pub(super) schemas: Option<Schemas>,
     pub(super) sync: bool,
     pub(super) key: Option<Bytes>,
@@ -292,6 +331,20 @@ fn warn_of_unknown(session: &mut Session, properties: &BTreeMap<String, String>)
 }
 
 impl Request {
+    /// Names the origin of a record in a message. `number` counts from 1.
+    pub(super) fn place(&self, number: u64) -> String {
+        match &self.split {
+            Some(split) if split.is_by_file() => source::name(&self.paths[number as usize - 1]).to_owned(),
+            _ if matches!(self.input, Input::Generated(_)) => format!("record {number}"),
+            _ => format!("line {number}"),
+        }
+    }
+
+    /// Returns whether the input is standard input, read line by line.
+    pub(super) fn reads_stdin_lines(&self) -> bool {
+        self.split.is_none() && self.paths == [STDIN]
+    }
+
     /// `confluents` is the format of the default line reader, if that is one of Confluent's.
     pub(super) fn read(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<Request> {
         let named_class = options.value("line-reader")?;
@@ -299,10 +352,11 @@ impl Request {
         let reader_class = named_class.unwrap_or(LINE_READER);
         if reader_class != LINE_READER && confluents.is_none() {
             let failure = Failure::new(format!("unknown line reader '{reader_class}'"))
-                .advise(format!("use {LINE_READER}, or one of Confluent's three"));
+                .advise(format!("use {LINE_READER}, or Confluent's Avro, Protobuf or JSON Schema reader"));
             return Err(failure.into());
         }
         let mut of_reader = reader_properties(session, options)?;
+        let split = Split::read(options)?;
         let generation = Generation::read(options)?;
         let model = generation.as_ref().map(|generation| &generation.model);
         let schemas = Schemas::read(session, options, &mut of_reader, confluents, model)?;
@@ -335,6 +389,15 @@ impl Request {
             }
             Input::Lines(Box::new(reader))
         };
+        if let Some(flag) =
+            split.as_ref().and_then(Split::value_flag).filter(|_| input.has_fields() || of_reader.contains_key("null.marker"))
+        {
+            return Err(
+                Usage(format!("{flag} cannot be combined with --format, --tombstone, parse.key, parse.headers or null.marker")).into()
+            );
+        }
+        let paths = if options.has("file") { options.values("file") } else { vec![STDIN] };
+        let wants_notices = (options.is_short() || session.terminals.stderr) && !session.quiet() && !session.compat();
         let headers = options.values("header").into_iter().map(header).collect::<Result<_, _>>()?;
         let partition: Option<i32> = options.parsed("partition")?;
         if let Some(partition) = partition.filter(|partition| *partition < 0) {
@@ -343,8 +406,12 @@ impl Request {
         let timestamp = options.value("timestamp")?.map(timestamp).transpose()?;
         Ok(Request {
             topic,
+            is_short: options.is_short(),
             needs_topic: options.is_short() && !options.has("create"),
             input,
+            paths: paths.into_iter().map(str::to_owned).collect(),
+            split,
+            checks_lines: wants_notices && !options.has("input"),
             schemas,
             sync: options.has("sync"),
             key,
@@ -372,7 +439,7 @@ fn timestamp(text: &str) -> Result<i64, Usage> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
     let moment = time::moment(text, now).map_err(|reason| Usage(format!("--timestamp: {reason}")))?;
     if moment < 0 {
-        return Err(Usage(format!("--timestamp '{text}' is before 1970, which no record can be")));
+        return Err(Usage(format!("--timestamp '{text}' is before 1970; Kafka timestamps cannot be negative")));
     }
     Ok(moment)
 }

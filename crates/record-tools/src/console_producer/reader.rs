@@ -48,7 +48,7 @@ impl LineReader {
         let expression = if is_one { regex::escape(headers_separator) } else { headers_separator.to_owned() };
         let pattern = Pattern::new(&expression).map_err(|_| {
             Failure::new(format!("headers.separator={headers_separator} is not a valid regular expression"))
-                .advise("put a backslash before a character that has a meaning there")
+                .advise("escape special characters with a backslash")
         })?;
         let distinct = [
             ("headers.delimiter", headers_delimiter, "headers.separator", Some(headers_separator)),

@@ -26,20 +26,20 @@ const OF_PART: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", 
 /// Returns the flags that this file reads.
 pub(super) fn args() -> Vec<Arg> {
     let registered = [
-        value("value-subject", "SUBJECT", "The subject of the values' schema [default: TOPIC-value]"),
-        value("key-subject", "SUBJECT", "The subject of the keys' schema [default: TOPIC-key, if it exists]"),
-        value("value-schema-version", "N", "The version of that subject [default: latest]"),
-        value("key-schema-version", "N", "The version of the keys' subject"),
-        value("value-schema-id", "ID", "The id of the values' schema; with --value-schema it needs no registry"),
-        value("key-schema-id", "ID", "The id of the keys' schema"),
+        value("value-subject", "SUBJECT", "Subject of the value schema [default: TOPIC-value]"),
+        value("key-subject", "SUBJECT", "Subject of the key schema")
+            .long_help("Subject of the key schema [default: TOPIC-key, if it exists]"),
+        value("value-schema-version", "N", "Version of the value schema [default: latest]"),
+        value("key-schema-version", "N", "Version of the key schema [default: latest]"),
+        value("value-schema-id", "ID", "ID of the value schema")
+            .long_help("ID of the value schema. Together with --value-schema, no registry is needed"),
+        value("key-schema-id", "ID", "ID of the key schema"),
     ];
-    let of_files = [
-        flag("no-register", "Fail if the registry does not have the schema file yet [default: register it]"),
-        flag("bare", "Write no schema id, even if a registry is known"),
-    ];
+    let of_files = [flag("no-register", "Fail instead of registering a new schema"), flag("bare", "Omit the schema ID from records")];
     let overrides = [
-        flag("plain-keys", "Send keys as they are, even if the subject TOPIC-key exists"),
-        flag("ignore-rules", "Write although the schema has rules, such as for encryption, which are never run"),
+        flag("plain-keys", "Do not encode keys with the TOPIC-key schema"),
+        flag("ignore-rules", "Send records even if the schema has rules")
+            .long_help("Send records even if the schema has rules. Rules, such as field encryption, are never applied"),
     ];
     schema_registry::args().into_iter().chain(registered).chain(schema_options::file_args()).chain(of_files).chain(overrides).collect()
 }
@@ -144,7 +144,7 @@ impl Schemas {
         };
         if follows_subject && registry.is_none() {
             let advice = "name a quickstart as in --generate users, a schema file, --sample FILE or --schema-registry URL";
-            return Err(Usage(format!("--generate has nothing to follow; {advice}")).into());
+            return Err(Usage(format!("--generate needs a source; {advice}")).into());
         }
         let registry = registry.map(|registry| registry.ignoring_rules(options.has("ignore-rules")));
         // Nothing has asked for a schema, so the properties about schemas stay unknown ones.
@@ -175,8 +175,12 @@ impl Schemas {
         let parses_keys = properties.get("parse.key").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
         let deletes = options.has("tombstone");
         let is_needed = [format.is_some() && parses_keys, !deletes && (format.is_some() || !has_flags[0])];
-        let has_keys =
-            parses_keys || deletes || is_json || options.has("key") || options.values("format").iter().any(|it| it.contains("%k"));
+        let has_keys = parses_keys
+            || deletes
+            || is_json
+            || options.has("key")
+            || options.has("key-field")
+            || options.values("format").iter().any(|it| it.contains("%k"));
         let seeks_key_schema = (has_keys || model.is_some()) && registry.is_some() && serializer.is_none() && !options.has("plain-keys");
         let mut choices = [None, None];
         for (at, part) in PARTS.into_iter().enumerate() {
@@ -198,15 +202,15 @@ impl Schemas {
                 None => session.warn("without --topic, keys are sent as they are; --key-subject names their schema"),
             }
         }
-        // The generator writes plain JSON, also in Confluent's tools.
-        choices.iter_mut().flatten().for_each(|choice| choice.codec.plain_json |= model.is_some());
+        // The generator and the CSV reader write plain JSON, also in Confluent's tools.
+        choices.iter_mut().flatten().for_each(|choice| choice.codec.plain_json |= model.is_some() || options.last("input") == Some("csv"));
         schema_options::refuse_unsupported(properties)?;
         if choices[1].is_none() && !deletes && schema_options::has_registry_flag(options) && !session.quiet() {
             session.warn("only the keys have a schema, so the values are sent as they are; --value-subject names theirs");
         }
         let is_text = format.is_none() && (!is_json || options.has("key"));
         let has_typed_keys = is_text || choices[0].as_ref().is_some_and(|choice| choice.is_optional);
-        let only_warns = is_unasked && !session.terminals.stdin;
+        let only_warns = is_unasked && (!session.terminals.stdin || options.has("file"));
         Ok(Some(Schemas { choices, key_size, format, registry, folders, normalize, has_typed_keys, only_warns }))
     }
 }

@@ -53,10 +53,10 @@ impl TemplateReader {
                 Part::Field(field) => {
                     if let Some(Step { field: before, until: None }) = reader.steps.last() {
                         let (before, after) = (before.token(), field.token());
-                        return Err(mistake(format!("{before}{after} has nothing that tells where {before} ends")));
+                        return Err(mistake(format!("{before}{after} needs a separator after {before}")));
                     }
                     if reader.steps.iter().any(|step| step.field == field) {
-                        return Err(mistake(format!("{} is there twice", field.token())));
+                        return Err(mistake(format!("{} appears twice", field.token())));
                     }
                     reader.steps.push(Step { field, until: None });
                 }
@@ -171,10 +171,10 @@ mod tests {
 
     #[test]
     fn a_template_has_to_tell_where_fields_end() {
-        assert_eq!(parsed("%k%s", ""), Err("--format: %k%s has nothing that tells where %k ends".into()));
+        assert_eq!(parsed("%k%s", ""), Err("--format: %k%s needs a separator after %k".into()));
         assert_eq!(parsed("%k\\n%s", ""), Err("--format: each line is a record, so \\n can only be at the end".into()));
         assert_eq!(parsed("%k\\n", ""), Err("--format: %s, the value, is missing".into()));
-        assert_eq!(parsed("%s %s", ""), Err("--format: %s is there twice".into()));
+        assert_eq!(parsed("%s %s", ""), Err("--format: %s appears twice".into()));
         assert!(parsed("%K %s", "").unwrap_err().starts_with("--format: %K can only be printed"));
     }
 }

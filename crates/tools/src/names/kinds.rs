@@ -133,7 +133,7 @@ fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
         ("cluster", "id") => Kind::Cluster(Names::Brokers),
         ("consumer-groups" | "share-groups" | "streams-groups", "topic" | "input-topic") => Kind::TopicsWithPartitions,
         (_, "generate") if value == "SOURCE" => Kind::Words(QUICKSTARTS),
-        (_, "count" | "seed" | "generate-key") if program.contains("produce") => Kind::Free,
+        (_, "count" | "seed" | "generate-key" | "key-field" | "header-line") if program.contains("produce") => Kind::Free,
         ("get-offsets", "time") => Kind::OffsetSpecs,
         ("metadata-shell", "command") => Kind::Words(&["cat", "find", "ls", "tree"]),
         ("profile", "name") => Kind::Profiles,

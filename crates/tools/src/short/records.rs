@@ -9,12 +9,12 @@ use crate::{console_consumer, console_producer};
 pub(super) const PRODUCE: Short = Short {
     nouns: &["produce"],
     verbs: &[],
-    about: "Send records to a topic: each line of standard input is one",
-    operands: &[Operand { names: Names::Topic, usage: "TOPIC", help: "The topic, which must exist unless --create is given" }],
+    about: "Send records to a topic from standard input or files",
+    operands: &[Operand { names: Names::Topic, usage: "TOPIC", help: "Topic to send to" }],
     tool: &console_producer::TOOL,
     action: None,
     flags: Flags::All,
-    own_flags: || vec![flag("create", "Create the topic if it is missing and the brokers allow that").help_heading("Records")],
+    own_flags: || vec![flag("create", "Create a missing topic, if the brokers allow it").help_heading("Records")],
     letters: &[('t', "topic"), ('k', "key"), ('H', "header"), ('p', "partition"), ('f', "format"), ('z', "compression-codec")],
     examples: &[
         ("orders -k 17 -H source=web", "--topic orders --key 17 --header source:web"),
@@ -31,8 +31,12 @@ fn produce(sentence: &mut Sentence) -> Result<(), Usage> {
         let topic = sentence.operand("TOPIC")?;
         sentence.add("topic", topic);
     }
+    // The shell expands `--file *.json` to one flag and further operands.
+    if sentence.values("file").len() == 1 {
+        sentence.operands_to("file", "FILE")?;
+    }
     if sentence.peek().is_some() {
-        return Err(Usage::new("records come from standard input, and go to one topic: echo VALUE | ottla produce TOPIC"));
+        return Err(Usage::new("expected one topic; send a file with --file FILE, or a value with: echo VALUE | ottla produce TOPIC"));
     }
     // Users of kcat and rpk write NAME=VALUE.
     for header in sentence.take("header") {
@@ -45,27 +49,36 @@ fn produce(sentence: &mut Sentence) -> Result<(), Usage> {
 pub(super) const CONSUME: Short = Short {
     nouns: &["consume"],
     verbs: &[],
-    about: "Print the records of topics, from the first to the last that exists now",
-    operands: &[Operand { names: Names::Topic, usage: "TOPIC...", help: "The topics, by name" }],
+    about: "Print the existing records of topics",
+    operands: &[Operand { names: Names::Topic, usage: "TOPIC...", help: "Topics to read" }],
     tool: &console_consumer::TOOL,
     action: None,
     flags: Flags::All,
     own_flags: || {
-        let offset =
-            "Start at this offset, at 'start', at 'end' or with the last records (-10); or read a range: 100..200 [default: start]";
+        let offset = "Where to start: an offset, 'start', 'end', -10 for the last 10 records, or a range such as 100..200 [default: start]";
         [
-            flag("follow", "Go on with the records that come, until Ctrl-C"),
-            crate::args::value("offset", "OFFSET", offset),
+            flag("follow", "Wait for new records"),
+            crate::args::value("offset", "OFFSET", "Offset, start, end, -N, or a range like 100..200").long_help(offset),
             flag("from-beginning", "The default here").hide(true),
             flag("exit-at-end", "The default here").hide(true),
         ]
         .map(|arg| arg.help_heading("Where to start and to end"))
         .into()
     },
-    letters: &[('t', "topic"), ('f', "follow"), ('n', "max-messages"), ('p', "partition"), ('o', "offset"), ('g', "group"), ('k', "key")],
+    letters: &[
+        ('t', "topic"),
+        ('f', "follow"),
+        ('n', "max-messages"),
+        ('p', "partition"),
+        ('o', "offset"),
+        ('g', "group"),
+        ('k', "key"),
+        ('v', "verbose"),
+    ],
     examples: &[
         ("orders", "--topic orders --from-beginning --exit-at-end"),
         ("orders --tail 10 -f", "--topic orders --tail 10"),
+        ("orders --latest", "--topic orders --latest"),
         ("orders -p 0 -o 1 -n 5", "--topic orders --partition 0 --offset 1 --max-messages 5 --exit-at-end"),
         ("orders -g readers", "--topic orders --group readers --from-beginning --exit-at-end"),
     ],
@@ -87,6 +100,9 @@ fn consume(sentence: &mut Sentence) -> Result<(), Usage> {
     let follows = !sentence.take("follow").is_empty();
     if follows && sentence.has("exit-at-end") {
         return Err(Usage::new("--follow and --exit-at-end cannot be used together"));
+    }
+    if follows && sentence.has("latest") {
+        return Err(Usage::new("--latest prints the current value of each key and exits; to wait for new records, use -o end --follow"));
     }
     if follows && sentence.has("remote") {
         return Err(Usage::new("--follow needs a broker; --remote reads what the bucket has now"));

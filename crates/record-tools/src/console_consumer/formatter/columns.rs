@@ -163,6 +163,41 @@ impl Columns {
         Ok(())
     }
 
+    /// Appends a line for the position and time, the key and each header, and then the value.
+    pub(super) fn write_verbose(&self, record: &ToPrint<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        let plain = Look::default();
+        let look = self.look.as_ref().unwrap_or(&plain);
+        // Keys and headers are escaped in a pipe too, so that each stays on its line.
+        let line = |deserializer, bytes, out: &mut Vec<u8>| {
+            let mut text = Vec::new();
+            self.bytes(deserializer, bytes, &mut text)?;
+            look.write(&text, Layout::OneLine, out);
+            out.push(b'\n');
+            Ok::<(), FormatError>(())
+        };
+        let ToPrint { topic, partition, offset, timestamp, .. } = *record;
+        let tombstone = if record.value.is_none() { "  tombstone" } else { "" };
+        look.label(&format!("{topic}  partition {partition}  offset {offset}  {}{tombstone}", self.time_format.text(timestamp)), out);
+        out.push(b'\n');
+        if self.key && record.key.is_some() {
+            look.label("key: ", out);
+            line(self.key_deserializer, record.key, out)?;
+        }
+        for header in record.headers.iter().filter(|_| self.headers) {
+            look.label("header: ", out);
+            look.write(&header.key, Layout::OneLine, out);
+            out.push(b'=');
+            line(self.headers_deserializer, header.value.as_deref(), out)?;
+        }
+        if self.value {
+            self.column(self.value_deserializer, record.value, Layout::Indented, out)?;
+            self.schema_id(record.shown[1], b"null", out);
+            out.push(b'\n');
+        }
+        out.push(b'\n');
+        Ok(())
+    }
+
     fn schema_id(&self, shown: Shown, missing: &[u8], out: &mut Vec<u8>) {
         let Some(separator) = &self.id_separator else { return };
         out.extend_from_slice(separator);

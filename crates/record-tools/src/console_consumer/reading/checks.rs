@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
 
-use super::{End, Reading, not_read, now_ms};
+use super::{End, Reading, not_read, notices, now_ms};
 use crate::common::topic_partition::TopicPartition;
 use crate::console_consumer::waiting::IdleMember;
 use crate::session::Session;
@@ -32,6 +32,7 @@ impl Reading<'_> {
         if let Some(idle_member) = &mut self.idle_member {
             idle_member.look(session, self.consumer).await;
         }
+        self.report_while_idle(session).await;
         if self.owes_explanation() && self.idle_since.elapsed() >= CAUGHT_UP {
             self.has_explained = true;
             self.explain_search(session, true);
@@ -115,6 +116,9 @@ impl Reading<'_> {
         }
         if self.owes_explanation() {
             wait = wait.min(CAUGHT_UP);
+        }
+        if self.request.wants_notices {
+            wait = wait.min(notices::INTERVAL);
         }
         if self.idle_member.is_some() {
             wait = wait.min(IdleMember::LOOK);

@@ -30,6 +30,7 @@ impl Reading<'_> {
                 partitions::named(&found.all)
             ));
         }
+        self.prepare_notices(session, &found.all).await;
         if let (Start::Tail(count), false) = (self.start, self.request.by_group) {
             return self.print_last(session, &found.all, count).await;
         }
@@ -61,7 +62,7 @@ impl Reading<'_> {
                 let shortened = firsts.iter().filter(|(_, first)| **first > offset).map(|(partition, _)| partition.clone()).collect_set();
                 if !shortened.is_empty() {
                     session.warn(format_args!(
-                        "offset {offset} is deleted in {}; reading from the first that is left",
+                        "offset {offset} is deleted in {}; starting at the oldest remaining record",
                         partitions::named(&shortened)
                     ));
                 }

@@ -1,0 +1,96 @@
+//! `--latest` keeps the last record of each key, as compaction would.
+//!
+//! Invariant: filters see only the result. Applied earlier, they would show an old value of a key
+//! whose current value does not match.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+
+use bytes::Bytes;
+
+use super::progress::record_count;
+use crate::args::Options;
+use crate::client::consumer::ConsumerRecord;
+use crate::common::topic_partition::TopicPartition;
+use crate::exit::{Failure, Usage};
+use crate::session::Session;
+use crate::to_print::ToPrint;
+
+const DEFAULT_LIMIT_MB: usize = 1024;
+/// The memory that a record and a header take besides their bytes, including spare room in the map.
+const RECORD_OVERHEAD: usize = 350;
+const HEADER_OVERHEAD: usize = 80;
+
+/// Returns the memory limit in bytes, or `None` without `--latest`.
+pub(super) fn memory_limit(options: &Options, by_group: bool) -> Result<Option<usize>, Usage> {
+    options.only_with("latest-memory", &["latest"])?;
+    options.conflict("latest", &["tail", "remote"])?;
+    if options.has("latest") && by_group {
+        return Err(Usage::new("--latest reads the whole topic to find the current value of each key, so it cannot use a group"));
+    }
+    let megabytes = options.parsed("latest-memory")?.unwrap_or(DEFAULT_LIMIT_MB);
+    Ok(options.has("latest").then_some(megabytes.saturating_mul(1 << 20)))
+}
+
+#[derive(Default)]
+pub(super) struct Latest {
+    /// Tombstones stay until the end, because they may delete a value in another partition.
+    partitions: BTreeMap<TopicPartition, HashMap<Bytes, Box<ConsumerRecord>>>,
+    only_key: Option<Vec<u8>>,
+    size_bytes: usize,
+    limit_bytes: usize,
+    without_key: u64,
+}
+
+impl Latest {
+    pub(super) fn new(limit_bytes: usize, only_key: Option<Vec<u8>>) -> Latest {
+        Latest { limit_bytes, only_key, ..Latest::default() }
+    }
+
+    pub(super) fn add(&mut self, partition: &TopicPartition, record: &ToPrint<'_>) -> anyhow::Result<()> {
+        if self.only_key.is_some() && self.only_key.as_deref() != record.key {
+            return Ok(());
+        }
+        let record = Box::new(record.to_record());
+        let Some(key) = record.key.clone() else {
+            self.without_key += 1;
+            return Ok(());
+        };
+        let keys = self.partitions.entry(partition.clone()).or_default();
+        // An insert alone would keep the old copy of the key.
+        self.size_bytes = self.size_bytes + size(&record) - keys.remove(&key).map_or(0, |old| size(&old));
+        keys.insert(key, record);
+        if self.size_bytes > self.limit_bytes {
+            let failure = Failure::new(format!("--latest needs more than {} MB of memory", self.limit_bytes >> 20));
+            return Err(failure.advise("raise --latest-memory, or read less with --partition or --key").into());
+        }
+        Ok(())
+    }
+
+    /// Returns the current records, ordered by partition and offset.
+    pub(super) fn finish(self, session: &mut Session) -> impl Iterator<Item = ConsumerRecord> + use<> {
+        let mut records: Vec<_> = self.partitions.into_values().flat_map(HashMap::into_values).collect();
+        let newest_first = |record: &ConsumerRecord| Reverse((record.timestamp, record.partition));
+        records.sort_unstable_by(|a, b| (&a.key, &a.topic, newest_first(a)).cmp(&(&b.key, &b.topic, newest_first(b))));
+        let count = records.len();
+        records.dedup_by(|a, b| a.key == b.key && a.topic == b.topic);
+        if records.len() < count && !session.quiet() {
+            session.warn("some keys are in several partitions; the record with the newest timestamp counts");
+        }
+        if self.without_key > 0 && !session.quiet() {
+            session.warn(format_args!(
+                "--latest skipped {} without a key; for the newest records, use --tail N",
+                record_count(self.without_key)
+            ));
+        }
+        records.retain(|record| record.value.is_some());
+        records.sort_unstable_by(|a, b| (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset)));
+        records.into_iter().map(|record| *record)
+    }
+}
+
+fn size(record: &ConsumerRecord) -> usize {
+    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let headers: usize = record.headers.iter().map(|header| HEADER_OVERHEAD + header.key.len() + length(&header.value)).sum();
+    RECORD_OVERHEAD + record.topic.len() + length(&record.key) + length(&record.value) + headers
+}

@@ -1,0 +1,182 @@
+//! Tells the user what the output does not show: why it is empty, which records were deleted before
+//! they were read, and whether it contains uncommitted records.
+//!
+//! Invariant: a lookup for a notice never fails the command, and delays it by at most [`PATIENCE`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::{End, Reading};
+use crate::client::admin::OffsetSpec;
+use crate::client::internal::observe_fetches;
+use crate::common::topic_partition::TopicPartition;
+use crate::console_consumer::options::Start;
+use crate::console_consumer::partitions;
+use crate::console_consumer::progress::record_count;
+use crate::console_consumer::transactions::Counts;
+use crate::protocol::error_code::ErrorCode;
+use crate::session::Session;
+
+/// How often a waiting consumer checks for notices, and how long the screen is empty without one.
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
+const PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct Notices {
+    /// The positions that the consumer has reset because they were out of range.
+    out_of_range: Option<mpsc::Receiver<(TopicPartition, i64)>>,
+    /// Whether a terminal has got neither a record nor the reason for that.
+    pub(super) is_screen_empty: bool,
+    /// Whether the group had committed offsets before this member joined, if that is known.
+    had_offsets: Option<bool>,
+    reported: Counts,
+}
+
+impl Reading<'_> {
+    /// Starts to collect what the notices need. It must run before the first fetch.
+    pub(super) async fn prepare_notices(&mut self, session: &Session, partitions: &BTreeSet<TopicPartition>) {
+        if !self.request.wants_notices {
+            return;
+        }
+        // A user who has chosen an isolation level knows what it includes.
+        let is_default = !self.request.config.is_set("isolation.level") && self.latest.is_none();
+        let fetched = is_default.then(|| Arc::clone(&self.printer.transactions.fetched));
+        let (sender, out_of_range) = mpsc::channel();
+        observe_fetches(self.consumer, move |partition, offset, data| {
+            if ErrorCode::from_code(data.error_code) == ErrorCode::OffsetOutOfRange {
+                let _ = sender.send((partition.clone(), offset));
+            } else if let Some(fetched) = &fetched {
+                fetched.add(partition, offset, data);
+            }
+        });
+        self.notices.out_of_range = Some(out_of_range);
+        self.notices.is_screen_empty = session.terminals.stdout && session.terminals.stderr && !matches!(self.start, Start::Tail(_));
+        if self.notices.is_screen_empty && self.request.by_group {
+            let committed = timeout(PATIENCE, self.consumer.committed(&Vec::from_iter(partitions.iter().cloned()))).await;
+            self.notices.had_offsets = committed.ok().and_then(Result::ok).map(|offsets| !offsets.is_empty());
+        }
+    }
+
+    /// Prints the notices that are due while the consumer waits for records.
+    pub(super) async fn report_while_idle(&mut self, session: &mut Session) {
+        if self.ends.is_some() {
+            return;
+        }
+        if self.printer.transactions.exist() && self.notices.reported.aborted == 0 {
+            let aborted = self.printer.transactions.aborted();
+            self.report_transactions(session, Counts { aborted, open: 0 });
+        }
+        if self.idle_since.elapsed() >= INTERVAL {
+            self.explain_empty_screen(session, "waiting for new records: ").await;
+        }
+    }
+
+    /// Prints the remaining notices after the last record.
+    pub(crate) async fn report_at_end(&mut self, session: &mut Session, end: &End) {
+        self.report_resets(session).await;
+        let is_complete = matches!(end, End::Done | End::Idle);
+        if is_complete {
+            self.explain_empty_screen(session, "").await;
+        }
+        if self.printer.transactions.exist() {
+            let (mut counts, patience) = (Counts::default(), if is_complete { PATIENCE } else { Duration::ZERO });
+            let _ = timeout(patience, self.printer.transactions.count(self.consumer.cluster(), &mut counts)).await;
+            self.report_transactions(session, counts);
+        }
+    }
+
+    fn report_transactions(&mut self, session: &mut Session, counts: Counts) {
+        let what = match counts {
+            _ if std::mem::replace(&mut self.notices.reported, counts) == counts => return,
+            Counts { aborted, open: 0 } => format!("{} from aborted transactions", record_count(aborted)),
+            Counts { aborted: 0, open } => format!("{} from uncommitted transactions", record_count(open)),
+            Counts { aborted, open } => format!("{} from aborted transactions and {open} from uncommitted ones", record_count(aborted)),
+        };
+        self.printer.progress.hide();
+        session.warn(format_args!("the output includes {what}; use --isolation-level read_committed to exclude such records"));
+    }
+
+    /// Reports the positions that were out of range since the last call.
+    pub(super) async fn report_resets(&mut self, session: &mut Session) {
+        let positions: BTreeMap<_, _> = self.notices.out_of_range.iter().flat_map(mpsc::Receiver::try_iter).collect();
+        if positions.is_empty() {
+            return;
+        }
+        let firsts = self.log_start_offsets(&Vec::from_iter(positions.keys().cloned())).await;
+        let (mut lost, mut truncated, mut others) = (0, BTreeSet::new(), BTreeSet::new());
+        for (partition, position) in positions {
+            match firsts.get(&partition) {
+                Some(first) if *first > position => {
+                    lost += first.abs_diff(position);
+                    truncated.insert(partition);
+                }
+                // A range applies to all partitions, including those that end before it.
+                Some(_) if matches!(self.start, Start::AtLeast(_)) => {}
+                _ => _ = others.insert(partition),
+            }
+        }
+        let next = match self.request.config.string("auto.offset.reset") {
+            Some("earliest") => "continuing from the oldest remaining record",
+            Some("latest") => "skipping to the end, because auto.offset.reset is latest",
+            _ => "continuing according to auto.offset.reset",
+        };
+        self.printer.progress.hide();
+        if lost > 0 {
+            let (were, them) = if lost == 1 { ("was", "it") } else { ("were", "them") };
+            let reader = if self.request.by_group { "group" } else { "consumer" };
+            let (count, names) = (record_count(lost), partitions::named(&truncated));
+            session.warn(format_args!("{count} {were} deleted before this {reader} read {them} ({names}); {next}"));
+        }
+        if !others.is_empty() {
+            session.warn(format_args!("the offset to read is out of range in {}; {next}", partitions::named(&others)));
+        }
+        self.notices.is_screen_empty &= lost == 0 && others.is_empty();
+    }
+
+    async fn explain_empty_screen(&mut self, session: &mut Session, prefix: &str) {
+        if !self.notices.is_screen_empty || self.printer.count > 0 {
+            return;
+        }
+        let (assigned, mut positions) = (self.consumer.assignment(), BTreeMap::new());
+        // A lag is known only once a position is, so asking for that does not wait.
+        for partition in &assigned {
+            if self.consumer.current_lag(partition) != Some(0) && !self.reached.contains(partition) {
+                return;
+            }
+            let Ok(Ok(position)) = timeout(Duration::ZERO, self.consumer.position(partition)).await else { return };
+            positions.insert(partition.clone(), position);
+        }
+        if positions.is_empty() {
+            return;
+        }
+        self.notices.is_screen_empty = false;
+        let config = &self.request.config;
+        let group = config.string("group.id").unwrap_or_default();
+        let resets_to_end = self.start == Start::Configured && !config.is_set("auto.offset.reset");
+        let reason = if self.log_start_offsets(&assigned).await == positions {
+            let committed = if config.string("isolation.level") == Some("read_committed") { "committed " } else { "" };
+            format!("there are no {committed}records in {}", partitions::named(&positions.into_keys().collect()))
+        } else if self.notices.had_offsets == Some(true) {
+            format!(
+                "group '{group}' has no records after its committed offsets; to read from the beginning, omit the group or reset its offsets"
+            )
+        } else if self.notices.had_offsets == Some(false) && resets_to_end {
+            format!("the new group '{group}' starts at the end; to see older records, use --from-beginning without this group")
+        } else if !self.request.by_group && (resets_to_end || self.start == Start::Latest) {
+            "reading starts at the end; to see older records, use --from-beginning".to_owned()
+        } else {
+            "there are no records after the start position".to_owned()
+        };
+        self.printer.progress.hide();
+        session.warn(format_args!("{prefix}{reason}"));
+    }
+
+    /// Returns those offsets that can be looked up in time.
+    async fn log_start_offsets(&self, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, i64> {
+        let found = timeout(PATIENCE, partitions::offsets(self.consumer, partitions, OffsetSpec::Earliest)).await;
+        found.ok().and_then(Result::ok).unwrap_or_default().known
+    }
+}

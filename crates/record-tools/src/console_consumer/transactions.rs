@@ -1,0 +1,184 @@
+//! Counts the printed records that belong to aborted or open transactions.
+//!
+//! With `read_uncommitted` a broker does not list aborted transactions, so this follows the batch
+//! headers and markers in the fetch responses. A committed transaction is forgotten at its marker.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::client::Cluster;
+use crate::client::admin::IsolationLevel;
+use crate::client::internal::{Peek, peek};
+use crate::common::topic_partition::TopicPartition;
+use crate::protocol::batch::{BatchView, ControlRecordType};
+use crate::protocol::messages::fetch_response::PartitionData;
+use crate::to_print::ToPrint;
+
+/// The most batches to remember in a partition. Beyond it, the counts can be too low.
+const MAX_BATCHES: usize = 1 << 18;
+
+/// What the consumer's fetch task has seen.
+#[derive(Default)]
+pub(super) struct Fetched {
+    has_transactions: AtomicBool,
+    partitions: Mutex<BTreeMap<TopicPartition, Partition>>,
+}
+
+#[derive(Default)]
+struct Partition {
+    /// The batches of aborted and unfinished transactions, by base offset.
+    batches: BTreeMap<i64, Batch>,
+    /// The base offsets of the batches without a marker, by producer id.
+    unfinished: HashMap<i64, BTreeSet<i64>>,
+    next_offset: i64,
+    last_stable_offset: i64,
+    printed_aborted: u64,
+}
+
+struct Batch {
+    end: i64,
+    producer_id: i64,
+    is_aborted: bool,
+    /// The records that were printed while the outcome was unknown.
+    printed: u64,
+}
+
+impl Fetched {
+    fn partitions(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Partition>> {
+        self.partitions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn add(&self, partition: &TopicPartition, fetch_offset: i64, data: &PartitionData) {
+        let Some(bytes) = data.records.as_ref().and_then(|records| records.as_bytes()) else { return };
+        let mut partitions = self.partitions();
+        let state = partitions.entry(partition.clone()).or_default();
+        if fetch_offset > state.next_offset {
+            // The markers may be among the skipped offsets.
+            state.unfinished.clear();
+        }
+        state.last_stable_offset = data.last_stable_offset;
+        let mut rest = &bytes[..];
+        while let Ok(batch) = BatchView::parse(rest) {
+            let header = *batch.header();
+            (rest, state.next_offset) = (&rest[batch.bytes().len()..], header.next_offset());
+            if header.is_control() {
+                let key = batch.records().next().and_then(|marker| marker.ok()?.key);
+                let is_abort = key.and_then(|key| ControlRecordType::parse(&key)) == Some(ControlRecordType::Abort);
+                state.end_transaction(header.producer_id, header.base_offset, is_abort);
+            } else if header.is_transactional() {
+                self.has_transactions.store(true, Ordering::Relaxed);
+                state.add_batch(header.producer_id, header.base_offset..header.next_offset());
+            }
+        }
+    }
+}
+
+impl Partition {
+    fn add_batch(&mut self, producer_id: i64, offsets: Range<i64>) {
+        self.batches.entry(offsets.start).or_insert(Batch { end: offsets.end, producer_id, is_aborted: false, printed: 0 });
+        self.unfinished.entry(producer_id).or_default().insert(offsets.start);
+        if self.batches.len() > MAX_BATCHES
+            && let Some((base, oldest)) = self.batches.pop_first()
+            && let Some(bases) = self.unfinished.get_mut(&oldest.producer_id)
+        {
+            bases.remove(&base);
+        }
+    }
+
+    fn end_transaction(&mut self, producer_id: i64, marker_offset: i64, is_abort: bool) {
+        let Some(mut bases) = self.unfinished.remove(&producer_id) else { return };
+        // After a seek backwards, later transactions of this producer are known already.
+        let later = bases.split_off(&marker_offset);
+        self.unfinished.extend((!later.is_empty()).then_some((producer_id, later)));
+        for base in bases {
+            if let Some(batch) = self.batches.remove(&base).filter(|_| is_abort) {
+                self.printed_aborted += batch.printed;
+                self.batches.insert(base, Batch { is_aborted: true, printed: 0, ..batch });
+            }
+        }
+    }
+
+    fn add_printed(&mut self, offsets: &Range<i64>) {
+        for (base, batch) in self.batches.range_mut(..offsets.end).rev().take_while(|(_, batch)| batch.end > offsets.start) {
+            let count = if batch.is_aborted { &mut self.printed_aborted } else { &mut batch.printed };
+            *count += offsets.end.min(batch.end).abs_diff(offsets.start.max(*base));
+        }
+    }
+}
+
+/// Numbers of printed records, by the state of their transaction.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Counts {
+    pub(super) aborted: u64,
+    pub(super) open: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Transactions {
+    pub(super) fetched: Arc<Fetched>,
+    /// The latest consecutive offsets that were printed. Counting them together saves the lock.
+    run: Option<(TopicPartition, Range<i64>)>,
+}
+
+impl Transactions {
+    #[inline]
+    pub(super) fn exist(&self) -> bool {
+        self.fetched.has_transactions.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add_printed(&mut self, record: &ToPrint<'_>) {
+        let end = record.offset.saturating_add(1);
+        match &mut self.run {
+            Some((at, offsets)) if offsets.end == record.offset && at.partition == record.partition && at.topic == record.topic => {
+                offsets.end = end
+            }
+            _ => {
+                self.end_run();
+                self.run = Some((TopicPartition::new(record.topic, record.partition), record.offset..end));
+            }
+        }
+    }
+
+    fn end_run(&mut self) {
+        if let Some((partition, offsets)) = self.run.take() {
+            self.fetched.partitions().entry(partition).or_default().add_printed(&offsets);
+        }
+    }
+
+    /// Returns how many printed records are known to be aborted.
+    pub(super) fn aborted(&mut self) -> u64 {
+        self.end_run();
+        self.fetched.partitions().values().map(|state| state.printed_aborted).sum()
+    }
+
+    /// Sets the final counts. If reading stopped before the marker of a finished transaction, one
+    /// `read_committed` fetch shows its outcome. If the future is dropped, `counts` lacks only those.
+    pub(super) async fn count(&mut self, cluster: &Cluster, counts: &mut Counts) {
+        self.end_run();
+        let partitions = std::mem::take(&mut *self.fetched.partitions());
+        let mut unknown = Vec::new();
+        for (partition, state) in &partitions {
+            counts.aborted += state.printed_aborted;
+            for bases in state.unfinished.values() {
+                let printed = || bases.iter().filter_map(|base| state.batches.get(base)).filter(|batch| batch.printed > 0);
+                let count: u64 = printed().map(|batch| batch.printed).sum();
+                match printed().next() {
+                    Some(batch) if batch.end > state.last_stable_offset => counts.open += count,
+                    Some(batch) => unknown.push((partition, batch.end - 1, count)),
+                    None => {}
+                }
+            }
+        }
+        for (TopicPartition { topic, partition }, offset, count) in unknown {
+            let wanted = [Peek { partition: *partition, offset, max_bytes: 1 }];
+            let peeked = peek(cluster, topic, &wanted, 1, IsolationLevel::ReadCommitted).await;
+            if let Some(Ok(first)) = peeked.ok().and_then(|mut peeked| Some(peeked.pop()?.next_record()))
+                && first.is_none_or(|record| record.offset > offset)
+            {
+                counts.aborted += count;
+            }
+        }
+    }
+}

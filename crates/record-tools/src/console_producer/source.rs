@@ -1,0 +1,55 @@
+//! Opens standard input or a file, and counts the bytes read for the progress bar.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use crate::exit::Failure;
+
+/// The file name that stands for standard input.
+pub(super) const STDIN: &str = "-";
+
+pub(super) fn name(path: &str) -> &str {
+    if path == STDIN { "standard input" } else { path }
+}
+
+pub(super) fn open(path: &str) -> io::Result<File> {
+    if path == STDIN { io::stdin().as_fd().try_clone_to_owned().map(File::from) } else { File::open(path) }
+}
+
+/// Checks that a path can be read. Returns its size, or `None` for a pipe or a device.
+pub(super) fn size(path: &str) -> Result<Option<u64>, Failure> {
+    let unreadable = |error: io::Error| Failure::new(format!("cannot read {}: {error}", name(path)));
+    let metadata = if path == STDIN { open(path).and_then(|file| file.metadata()) } else { std::fs::metadata(path) }.map_err(unreadable)?;
+    if metadata.is_dir() {
+        return Err(unreadable(io::ErrorKind::IsADirectory.into()));
+    }
+    metadata.is_file().then(|| open(path).map(|_| metadata.len()).map_err(unreadable)).transpose()
+}
+
+/// An input that is opened by its first read, because opening a named pipe blocks.
+pub(super) struct Source {
+    path: String,
+    file: Option<File>,
+    bytes_read: Arc<AtomicU64>,
+}
+
+impl Source {
+    pub(super) fn new(path: &str, bytes_read: &Arc<AtomicU64>) -> Source {
+        Source { path: path.to_owned(), file: None, bytes_read: Arc::clone(bytes_read) }
+    }
+}
+
+impl Read for Source {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let file = match &mut self.file {
+            Some(file) => file,
+            None => self.file.insert(open(&self.path)?),
+        };
+        let count = file.read(buffer)?;
+        self.bytes_read.fetch_add(count as u64, Ordering::Relaxed);
+        Ok(count)
+    }
+}

@@ -1,0 +1,186 @@
+//! `--input csv` sends each row as a JSON object whose field names come from the header.
+//!
+//! Invariant: no cell is dropped or moved to another column. A row for which that is in doubt is an
+//! error that names its line.
+
+use std::collections::HashSet;
+
+use anyhow::{Context, bail};
+use csv::{ByteRecord, Reader, StringRecord};
+use ottla_schema::Schema;
+
+use super::csv_layout::{self, Settings, filled_cells};
+use super::csv_types::{CellType, FieldTypes};
+use super::stream::{Item, Stream};
+use crate::common::text;
+use crate::exit::excerpt;
+
+pub(super) fn split(stream: &mut Stream, settings: Settings, key_field: Option<&str>, schema: Option<&dyn Schema>) -> anyhow::Result<()> {
+    stream.size_advice = "check for an unclosed quote, or raise the limit with --command-property";
+    let layout = csv_layout::detect(stream, settings, key_field)?;
+    let mut rows =
+        Rows { reader: csv_layout::reader(stream, layout.separator), parsed: ByteRecord::new(), trims: true, has_trimmed: false };
+    let mut cells = StringRecord::new();
+    for _ in 0..layout.title_rows {
+        let line = rows.next(&mut cells)?.unwrap_or_default();
+        rows.push(Item::Warning(format!("skipped the title on line {line}: '{}'", excerpt(cells.as_slice()))));
+    }
+    let Some(line) = rows.next(&mut cells)? else {
+        return settings.header_line.map_or(Ok(()), |line| Err(anyhow::anyhow!("the input ends before --header-line {line}")));
+    };
+    // Spaces belong to a cell, unless the header shows that the file is padded with them.
+    rows.trims = rows.has_trimmed;
+    let header = Header::new(&cells, line, settings, key_field, schema)?;
+    let mut totals_line = None;
+    while let Some(line) = rows.next(&mut cells)? {
+        totals_line = ["total", "totals", "grand total", "sum"].iter().any(|word| cells[0].eq_ignore_ascii_case(word)).then_some(line);
+        let is_header = cells.len() > 1 && cells == header.names;
+        rows.push(if is_header {
+            Item::Warning(format!("skipped the repeated header on line {line}"))
+        } else {
+            header.record(&cells, line)?
+        });
+    }
+    if let Some(line) = totals_line {
+        rows.push(Item::Warning(format!("line {line} looks like a row of totals, and is sent as a record too")));
+    }
+    Ok(())
+}
+
+struct Rows<'a> {
+    reader: Reader<&'a mut Stream>,
+    parsed: ByteRecord,
+    /// Whether to remove the spaces around unquoted cells, and whether the last row had any.
+    trims: bool,
+    has_trimmed: bool,
+}
+
+impl Rows<'_> {
+    fn push(&mut self, item: Item) {
+        self.reader.get_mut().push(item);
+    }
+
+    /// Reads the next row that is not blank, and returns its first line.
+    fn next(&mut self, cells: &mut StringRecord) -> anyhow::Result<Option<u64>> {
+        loop {
+            let start = self.reader.position().byte();
+            if !self.reader.read_byte_record(&mut self.parsed)? {
+                return Ok(None);
+            }
+            let length = usize::try_from(self.reader.position().byte() - start)?;
+            let stream = self.reader.get_mut();
+            let breaks = stream.pending()[..length].iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
+            stream.consume(breaks);
+            let (line, length) = (stream.line, length - breaks);
+            if self.parsed.as_slice().contains(&0) {
+                bail!("line {line} contains a NUL byte, so it is not text; save the file as CSV in UTF-8");
+            }
+            // This warns of a legacy encoding.
+            stream.text(length);
+            let mut raw = &stream.pending()[..length];
+            cells.clear();
+            self.has_trimmed = false;
+            for (column, cell) in (1..).zip(&self.parsed) {
+                let is_quoted = raw.starts_with(b"\"");
+                let invalid = || format!("line {line}, column {column}: unclosed or misplaced quote; write a quote inside a cell as \"\"");
+                let cell = text::decode(checked(cell, &mut raw).with_context(invalid)?);
+                let kept = if self.trims && !is_quoted { cell.trim() } else { &cell };
+                self.has_trimmed |= kept.len() < cell.len();
+                if kept.starts_with('"') && !is_quoted {
+                    bail!("line {line}, column {column}: remove the space before the opening quote");
+                }
+                cells.push_field(kept);
+            }
+            stream.consume(length);
+            if filled_cells(&self.parsed) > 0 {
+                return Ok(Some(line));
+            }
+        }
+    }
+}
+
+/// Checks the quotes of a parsed cell in its source text, and advances `raw` to the next cell. The
+/// csv crate accepts any quoting, so an unclosed quote would silently swallow the rows after it.
+fn checked<'a>(cell: &'a [u8], raw: &mut &[u8]) -> Option<&'a [u8]> {
+    let (mut length, mut quotes) = (cell.len(), 0);
+    if let Some(mut rest) = raw.strip_prefix(b"\"") {
+        (length, quotes) = (0, 2);
+        loop {
+            let at = memchr::memchr(b'"', rest)?;
+            length += at;
+            let Some(after) = rest[at..].strip_prefix(b"\"\"") else { break };
+            (rest, length, quotes) = (after, length + 1, quotes + 1);
+        }
+    }
+    *raw = raw.get(cell.len() + quotes + 1..).unwrap_or_default();
+    cell.split_at_checked(length).filter(|(_, after)| after.trim_ascii().is_empty()).map(|(content, _)| content)
+}
+
+struct Header {
+    line: u64,
+    names: StringRecord,
+    types: Vec<CellType>,
+    /// The number of columns without the unnamed ones at the end.
+    min_width: usize,
+    key_column: Option<usize>,
+}
+
+impl Header {
+    fn new(
+        names: &StringRecord,
+        line: u64,
+        settings: Settings,
+        key_field: Option<&str>,
+        schema: Option<&dyn Schema>,
+    ) -> anyhow::Result<Header> {
+        let (mut seen, mut min_width) = (HashSet::new(), 0);
+        for (column, name) in (1..).zip(names).filter(|(_, name)| !name.is_empty()) {
+            let is_number = name.bytes().any(|byte| byte.is_ascii_digit()) && name.parse::<f64>().is_ok();
+            let is_year = column > 1 && matches!(name.parse::<u16>(), Ok(1900..=2100));
+            if is_number && !is_year && settings.header_line.is_none() && key_field.is_none() {
+                bail!("line {line} looks like data, not column names; add a header row, or confirm this one with --header-line {line}");
+            }
+            if !seen.insert(name) {
+                bail!("line {line}: two columns are named '{}'; rename one", excerpt(name));
+            }
+            min_width = column;
+        }
+        let find = |field: &str| {
+            let all = || excerpt(names.iter().collect::<Vec<_>>().join(", "));
+            names.iter().position(|name| name == field).with_context(|| format!("line {line} has no column '{field}'; found: {}", all()))
+        };
+        let types = FieldTypes::of(schema);
+        let types = names.iter().map(|name| types.of_column(name)).collect();
+        Ok(Header { line, names: names.clone(), types, min_width, key_column: key_field.map(find).transpose()? })
+    }
+
+    fn record(&self, cells: &StringRecord, line: u64) -> anyhow::Result<Item> {
+        let (width, expected) = (cells.len(), self.names.len());
+        if !(self.min_width..=expected).contains(&width) {
+            let advice =
+                if width > expected { "quote cells that contain the separator" } else { "add the missing cells or remove the row" };
+            let s = if width == 1 { "" } else { "s" };
+            bail!("line {line} has {width} column{s}, but the header on line {} has {expected}; {advice}, or set --header-line", self.line);
+        }
+        let mut value = Vec::with_capacity(self.names.as_slice().len() + cells.as_slice().len() + 6 * width + 2);
+        value.push(b'{');
+        for (at, (name, cell)) in self.names.iter().zip(cells).enumerate() {
+            if !name.is_empty() {
+                self.types[at].write_field(name, cell, &mut value);
+            } else if !cell.trim().is_empty() {
+                bail!(
+                    "line {line} has a value in column {}, which has no name on line {}; name it, or set --header-line",
+                    at + 1,
+                    self.line
+                );
+            }
+        }
+        value.pop_if(|last| *last == b',');
+        value.push(b'}');
+        let key = self.key_column.map(|at| cells.get(at).unwrap_or_default().as_bytes().to_vec());
+        if key.as_ref().is_some_and(Vec::is_empty) {
+            bail!("line {line}: the key column is empty; fill it in or remove the row");
+        }
+        Ok(Item::Record { number: line, key, value })
+    }
+}

@@ -1,0 +1,152 @@
+//! The buffer between an input and its parser. It keeps the bytes of the current record, limits
+//! their size, counts lines, and queues the finished records for the sender.
+//!
+//! Invariant: queued records are passed on before each read, so a slow pipe delays none of them.
+
+use std::borrow::Cow;
+use std::io::{self, Read};
+
+use tokio::sync::mpsc;
+
+use crate::common::text;
+
+/// The number of bytes in one read, and roughly the most in one batch.
+const CHUNK: usize = 64 << 10;
+
+pub(crate) enum Item {
+    /// `number` is the record's first line, or the position of its file, counted from 1.
+    Record {
+        number: u64,
+        key: Option<Vec<u8>>,
+        value: Vec<u8>,
+    },
+    Warning(String),
+    Failed(anyhow::Error),
+}
+
+pub(super) struct Stream {
+    input: Box<dyn Read>,
+    is_at_end: bool,
+    buffer: Vec<u8>,
+    /// Where the current record starts in the buffer.
+    start: usize,
+    /// How many bytes after `start` were returned by [`Read::read`].
+    pub(super) cursor: usize,
+    /// The line at `start`, counted from 1.
+    pub(super) line: u64,
+    is_after_return: bool,
+    max_record_bytes: usize,
+    /// What to suggest if a record exceeds the limit.
+    pub(super) size_advice: &'static str,
+    has_warned_of_encoding: bool,
+    batch: Vec<Item>,
+    batch_bytes: usize,
+    sender: mpsc::Sender<Vec<Item>>,
+}
+
+impl Stream {
+    pub(super) fn new(input: Box<dyn Read>, max_record_bytes: usize, sender: mpsc::Sender<Vec<Item>>) -> Stream {
+        Stream {
+            input,
+            is_at_end: false,
+            buffer: Vec::new(),
+            start: 0,
+            cursor: 0,
+            line: 1,
+            is_after_return: false,
+            max_record_bytes,
+            size_advice: "raise it with --command-property",
+            has_warned_of_encoding: false,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            sender,
+        }
+    }
+
+    /// Returns the bytes that were read and not consumed yet.
+    pub(super) fn pending(&self) -> &[u8] {
+        &self.buffer[self.start..]
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.pending().len() > self.max_record_bytes
+    }
+
+    /// Reads more bytes. Returns false at the end of the input.
+    pub(super) fn fill(&mut self) -> io::Result<bool> {
+        if self.is_full() {
+            return Err(io::Error::other(format!(
+                "the record on line {} is larger than max.request.size; {}",
+                self.line, self.size_advice
+            )));
+        }
+        self.flush();
+        self.buffer.drain(..std::mem::take(&mut self.start));
+        let length = self.buffer.len();
+        while !self.is_at_end && self.buffer.len() == length {
+            self.buffer.resize(length + CHUNK, 0);
+            let read = self.input.read(&mut self.buffer[length..]);
+            self.buffer.truncate(length + read.as_ref().unwrap_or(&0));
+            match read {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                read => self.is_at_end = read? == 0,
+            }
+        }
+        Ok(!self.is_at_end)
+    }
+
+    /// Returns the pending byte at this position, or `None` after the end of the input.
+    pub(super) fn peek(&mut self, at: usize) -> io::Result<Option<u8>> {
+        while self.pending().len() <= at && self.fill()? {}
+        Ok(self.pending().get(at).copied())
+    }
+
+    pub(super) fn consume(&mut self, count: usize) {
+        for &byte in &self.buffer[self.start..self.start + count] {
+            self.line += u64::from(byte == b'\r' || (byte == b'\n' && !self.is_after_return));
+            self.is_after_return = byte == b'\r';
+        }
+        self.start += count;
+        self.cursor = self.cursor.saturating_sub(count);
+    }
+
+    /// Returns the first pending bytes as text. Warns once if they are not UTF-8.
+    pub(super) fn text(&mut self, length: usize) -> Cow<'_, str> {
+        let text = text::decode(&self.buffer[self.start..self.start + length]);
+        if matches!(text, Cow::Owned(_)) && !std::mem::replace(&mut self.has_warned_of_encoding, true) {
+            let warning = format!("line {} is not UTF-8, so it is read as Windows-1252; convert other encodings to UTF-8 first", self.line);
+            self.batch.push(Item::Warning(warning));
+        }
+        text
+    }
+
+    pub(super) fn push(&mut self, item: Item) {
+        if let Item::Record { value, .. } = &item {
+            self.batch_bytes += value.len();
+        }
+        self.batch.push(item);
+        if self.batch_bytes > CHUNK {
+            self.flush();
+        }
+    }
+
+    pub(super) fn flush(&mut self) {
+        self.batch_bytes = 0;
+        if !self.batch.is_empty() {
+            // Without a receiver the tool is about to exit.
+            self.is_at_end |= self.sender.blocking_send(std::mem::take(&mut self.batch)).is_err();
+        }
+    }
+}
+
+impl Read for Stream {
+    #[inline]
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.cursor == self.pending().len() {
+            self.fill()?;
+        }
+        let count = (&self.pending()[self.cursor..]).read(out)?;
+        self.cursor += count;
+        Ok(count)
+    }
+}
