@@ -6,6 +6,7 @@ mod schema_validation;
 
 use ottla::broker::container;
 use ottla::connect::plugins;
+use ottla::tools::internal::read_topics_file;
 use ottla::tools::{self, OwnCommand};
 use ottla_connect_start::{internal_topics, mirror_maker};
 use ottla_node::internal::{Companion, check_start, child, serve_command, serve_main, service_command};
@@ -29,7 +30,10 @@ const COMPANIONS: &[Companion] = &[
 ];
 
 const SERVERS: [OwnCommand; 9] = [
-    OwnCommand { command: || serve_command(COMPANIONS), run: |words| serve_main(words, COMPANIONS, schema_validation::open) },
+    OwnCommand {
+        command: || serve_command(COMPANIONS),
+        run: |words| serve_main(words, COMPANIONS, schema_validation::open, read_topics_file),
+    },
     OwnCommand { command: service_command, run: |words| child::main(&words, COMPANIONS) },
     OwnCommand { command: container::command, run: container::main },
     OwnCommand { command: ottla_registry::command, run: ottla_registry::main },

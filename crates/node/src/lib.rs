@@ -19,6 +19,7 @@ pub mod internal {
     pub use ottla_service::companion::{Companion, child};
 
     use crate::broker::serve;
+    use crate::broker::serve::ReadTopics;
     pub use crate::broker::serve::check::check_start;
 
     /// What a node needs to check records against schemas, which this crate does not know.
@@ -37,9 +38,15 @@ pub mod internal {
         serve::command_with(companions)
     }
 
-    /// As [`serve::main`], with `--with` for these services, and able to validate schemas.
-    pub fn serve_main(args: Vec<OsString>, companions: &[Companion], open_validator: schema_validation::OpenValidator) -> ExitCode {
-        serve::main_with(args, companions, open_validator)
+    /// As [`serve::main`], with `--with` for these services, and able to validate schemas and to
+    /// read a topics file.
+    pub fn serve_main(
+        args: Vec<OsString>,
+        companions: &[Companion],
+        open_validator: schema_validation::OpenValidator,
+        read_topics: ReadTopics,
+    ) -> ExitCode {
+        serve::main_with(args, companions, open_validator, read_topics)
     }
 }
 

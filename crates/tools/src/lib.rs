@@ -246,6 +246,7 @@ pub mod internal {
     pub use crate::losses::config_loss;
     pub use crate::moves::balancer_status::balancer_status;
     pub use crate::tiered::tier_sizes;
+    pub use crate::topics::declarative::startup::read_topics_file;
     pub use crate::units::resolve as resolve_unit;
 
     pub mod keeper {

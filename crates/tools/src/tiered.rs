@@ -1,6 +1,6 @@
-//! The sizes of tiered partitions, of which DescribeLogDirs counts only the part on the disk.
+//! The sizes of partitions. For a tiered one, DescribeLogDirs counts only the part on the disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_remote::report::{self, Sizes, TierReport};
 use ottla_wire::internal::Collect;
@@ -28,6 +28,21 @@ pub async fn tier_sizes(admin: &Admin, partitions: &[TopicPartition]) -> BTreeMa
         let report = response.ok().and_then(|response| TierReport::from_fields(&response.unknown_tagged_fields)).unwrap_or_default();
         sizes.extend(report.partitions.into_iter().filter_map(|(name, it)| Some((name, it.sizes?))));
     }
+    sizes
+}
+
+/// Returns the size of each partition on its leader. A user without the right to describe the
+/// cluster gets none.
+pub(crate) async fn partition_sizes(admin: &Admin, led: &[(TopicPartition, i32)]) -> BTreeMap<TopicPartition, i64> {
+    let brokers: BTreeSet<i32> = led.iter().map(|(_, leader)| *leader).collect_set();
+    let partitions: Vec<TopicPartition> = led.iter().map(|(partition, _)| partition.clone()).collect();
+    let described = admin.describe_log_dirs(&Vec::from_iter(brokers), Some(&partitions)).await;
+    let size = |(partition, leader): &(TopicPartition, i32)| {
+        let mut replicas = described.get(leader)?.as_ref().ok()?.values().filter_map(|directory| directory.replicas.get(partition));
+        Some((partition.clone(), replicas.find(|replica| !replica.is_future)?.size))
+    };
+    let mut sizes = led.iter().filter_map(size).collect_map();
+    add_remote_bytes(admin, &mut sizes).await;
     sizes
 }
 

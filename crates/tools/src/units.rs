@@ -1,4 +1,4 @@
-//! Parses durations and sizes with units, such as `retention.ms=7d` and `segment.bytes=1g`.
+//! Parses and formats durations and sizes with units, as in `retention.ms=7d`.
 //!
 //! The end of a config's name says in which unit it counts. Plain numbers are not changed. Values
 //! that cannot be understood are not changed either, and the cluster refuses them.
@@ -48,6 +48,28 @@ pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
         return Err(failure.advise(format!("write the number, or {digits}{prefix} for {binary}")));
     }
     Ok(value.to_owned())
+}
+
+/// Formats a topic config in milliseconds or bytes without rounding it, as in `1d 12h` or `512 MiB`.
+/// Returns `None` if that would not help.
+pub(crate) fn readable(name: &str, value: &str) -> Option<String> {
+    let mut rest: i64 = value.parse().ok()?;
+    if rest == i64::MAX || (rest == -1 && name.contains("retention.")) {
+        return Some("unlimited".to_owned());
+    }
+    if name.ends_with(".bytes") && rest > 0 {
+        let (unit, bits) =
+            [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)].into_iter().find(|(_, bits)| rest.trailing_zeros() >= *bits)?;
+        return Some(format!("{} {unit}", rest >> bits));
+    }
+    let mut parts = Vec::new();
+    for (unit, ms) in [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)] {
+        if rest >= ms {
+            parts.push(format!("{}{unit}", rest / ms));
+            rest %= ms;
+        }
+    }
+    (name.ends_with(".ms") && !parts.is_empty()).then(|| parts.join(" "))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ fn start() -> (Broker, String) {
     start_with(&[])
 }
 
-fn start_with(args: &[&str]) -> (Broker, String) {
+pub(crate) fn start_with(args: &[&str]) -> (Broker, String) {
     let mut command = command(&["--ephemeral", "--override", "metrics.listener=127.0.0.1:0"]);
     let command = command.args(args).env("KAFKA_LOG", "info").args(["--listen", "127.0.0.1:0"]);
     let mut broker = Broker::start_command(command.stderr(Stdio::piped()));

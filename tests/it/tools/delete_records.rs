@@ -73,8 +73,8 @@ async fn a_mistake_in_one_partition_deletes_nothing() {
         "$ kafka-delete-records --offset-json-file FILE\n\
          ! kafka-delete-records: topic 't' has no partition 1; the last one is 0\n\
          ! kafka-delete-records: topic 'T' does not exist; did you mean 't'?\n\
-         ! kafka-delete-records: topic 'log' is compacted, and brokers delete no records of such a topic; its cleanup.policy has to \
-         include delete\n\
+         ! kafka-delete-records: topic 'log' is compacted, so its records cannot be deleted; first set cleanup.policy=compact,delete, \
+         which also enables retention\n\
          ! kafka-delete-records: nothing was deleted\n\
          exit code 1\n\
          $ kafka-get-offsets --topic t --time earliest\n\

@@ -67,6 +67,7 @@ mod terminal;
 mod test_data;
 mod topic_policy;
 mod topics;
+mod topics_file;
 mod transactional_message_copier;
 mod transactions;
 mod verifiable;

@@ -42,6 +42,15 @@ async fn the_printed_command_connects_and_nothing_ephemeral_stays() {
 }
 
 #[tokio::test]
+async fn startup_topics_exist_when_a_secure_cluster_is_ready() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, "topics: [{name: orders}]").expect("written");
+    let (node, list) = serve(&["--ephemeral", "--nodes", "3", "--topics", &file.path().to_string_lossy()]).await;
+    assert_eq!(succeeds(&list).await, "orders\n");
+    stop(node).await;
+}
+
+#[tokio::test]
 async fn a_failed_handshake_names_both_of_javas_exceptions() {
     let ((node, list), (other, list_other)) = (serve(&["--ephemeral"]).await, serve(&["--ephemeral"]).await);
     let address = list.split(' ').skip_while(|word| *word != "--bootstrap-server").nth(1).expect("an address");

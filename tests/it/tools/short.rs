@@ -68,7 +68,9 @@ async fn every_example_does_the_same_in_both_forms() {
             }
         }
     }
-    assert_eq!(names.len(), 20, "{names:?}");
+    assert_eq!(names.len(), 23, "{names:?}");
+    // Kafka's tools have no equivalent of these.
+    names.retain(|name| !["ottla topics export", "ottla topics apply"].contains(&name.as_str()));
     for name in names {
         let help = done(call(&name.replace("ottla", "ottla help"))).await;
         assert!(help.split_once("\nExamples").expect("examples").1.lines().all(|line| line.len() <= 80), "{help}");
@@ -118,7 +120,7 @@ async fn mistakes_are_told_in_the_form_that_was_typed() {
     broker.connect().create_topic("t", 1);
     for (line, words) in [
         ("topics craete u -p 3", "ottla topics: unknown command 'craete'; did you mean 'create'?"),
-        ("topics orders", "unknown command 'orders'; choose list, create, describe, alter or delete"),
+        ("topics orders", "unknown command 'orders'; choose list, create, describe, alter, delete, purge, export or apply"),
         ("topics create", "ottla topics create: TOPIC is missing"),
         ("topics delete ", "TOPIC is empty; is a variable unset?"),
         ("topics create -x", "unknown option -x; a name that begins with '-' goes after '--'"),

@@ -2,7 +2,8 @@
 
 use test_support::broker::Broker;
 
-use super::session;
+use super::terminal::on_terminal;
+use super::{at, done, produce, refused, session};
 
 #[tokio::test]
 async fn the_tutorial_works_as_typed() {
@@ -178,7 +179,7 @@ async fn configs_are_altered_and_taken_back() {
          $ kafka-topics --describe --topic t --topics-with-overrides\n\
          Topic: t\tTopicId: ID\tPartitionCount: 2\tReplicationFactor: 1\tConfigs: min.insync.replicas=1,segment.ms=3000\n\
          $ kafka-topics --alter --topic t --delete-config retention.ms\n\
-         ! kafka-topics: topic 't' has no retention.ms of its own; --describe shows the configs that it has\n\
+         ! kafka-topics: topic 't' does not override retention.ms; describe the topic to see its overrides\n\
          exit code 1\n\
          $ kafka-topics --alter --topic t --config retention.sm=1\n\
          ! kafka-topics: Unknown topic config name: retention.sm; did you mean 'retention.ms'?\n\
@@ -197,4 +198,46 @@ async fn configs_are_altered_and_taken_back() {
          ! Try 'kafka-topics --help' for the options.\n\
          exit code 1\n"
     );
+}
+
+#[tokio::test]
+async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
+    let broker = Broker::with_properties(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    done(at(&broker, "ottla topics create t -c retention.ms=36h -c segment.bytes=64m")).await;
+    produce(&broker, "t", "1\n2\n3\n").await;
+    done(at(&broker, "ottla consume t -g billing -n 1")).await;
+    let shows = async |patterns: &[&str]| {
+        let shown = on_terminal(at(&broker, "ottla topics describe --color never").command, 80, "").await;
+        for pattern in patterns {
+            assert!(regex::Regex::new(pattern).expect("a pattern").is_match(&shown), "{pattern}: {shown}");
+        }
+    };
+    shows(&[r"=129600000 \(1d 12h\)", r"\(64 MiB\)", r" 0 +3 +\d+ B +\w+ ago +ok", r"up to 3 records, \d+ B, last write"]).await;
+    // The first ACL on the cluster denies its log directories to everybody else.
+    done(at(&broker, "ottla acls allow admin all cluster")).await;
+    shows(&[r" 0 +3 +- +\w+ ago +ok", "up to 3 records, last write"]).await;
+    (0..50).for_each(|index| _ = broker.connect().create_topic(&format!("t{index}"), 1));
+    shows(&["ISR  STATE", "describe at most 50 topics"]).await;
+}
+
+#[tokio::test]
+async fn purge_deletes_records_only_after_a_confirmation() {
+    let (broker, home) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let ottla = |words: &str| at(&broker, &format!("ottla {words}")).variable("XDG_CONFIG_HOME", &home.path().to_string_lossy());
+    done(ottla("topics create t")).await;
+    done(ottla("topics create table -c cleanup.policy=compact")).await;
+    produce(&broker, "t", "1\n2\n").await;
+    refused(ottla("topics purge t"), "--yes").await;
+    refused(ottla("topics purge t table --yes"), "'table' is compacted").await;
+    done(ottla("topics purge t --dry-run --yes")).await;
+    for (answer, left) in [("n\n", "1\n2\n"), ("y\n", "")] {
+        assert!(on_terminal(ottla("topics purge t").command, 80, answer).await.contains("Delete 2 records at"));
+        assert_eq!(done(ottla("consume t")).await, left);
+    }
+    done(ottla("profile create prod --read-only")).await;
+    refused(ottla("topics purge t --yes --profile prod"), "is read-only").await;
+    refused(ottla("topics apply - --execute --profile prod").input(b"topics: [{name: new}]"), "is read-only").await;
 }

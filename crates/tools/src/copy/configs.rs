@@ -8,7 +8,7 @@ use ottla_wire::internal::{Collect, validation_configs};
 use crate::client::admin::{ConfigEntry, ConfigSource};
 use crate::time;
 
-pub(super) type Configs = BTreeMap<String, String>;
+pub(crate) type Configs = BTreeMap<String, String>;
 
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 /// The configs that decide which records a topic accepts and keeps. The copy gets the source's
@@ -23,12 +23,12 @@ const INHERITED: [&str; 7] = [
     "retention.ms",
 ];
 
-pub(super) fn values(entries: &[ConfigEntry]) -> Configs {
+pub(crate) fn values(entries: &[ConfigEntry]) -> Configs {
     entries.iter().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
 }
 
 /// Returns the configs that are set on the topic itself.
-pub(super) fn own_values(entries: &[ConfigEntry]) -> Configs {
+pub(crate) fn own_values(entries: &[ConfigEntry]) -> Configs {
     let own = entries.iter().filter(|entry| entry.source == ConfigSource::DynamicTopicConfig);
     own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
 }

@@ -8,7 +8,7 @@
 //! Invariant: everything that can be refused is refused before the plan is printed, and nothing is
 //! changed before that.
 
-mod configs;
+pub(crate) mod configs;
 mod groups;
 mod jobs;
 mod options;

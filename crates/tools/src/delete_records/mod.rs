@@ -16,39 +16,50 @@ use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use crate::args::{self, Options, connection_args, file, flag, value};
+use crate::client::ClientError;
 use crate::client::admin::{Admin, Results};
+use crate::client::conn::RequestError;
 use crate::common::topic_partition::TopicPartition;
+use crate::counts::counted_with_commas;
 use crate::exit::{Exit, Failure, Usage, is_broken_pipe};
 use crate::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
 use crate::protocol::error_code::ErrorCode;
 use crate::session::{Session, runtime};
-use crate::{Parser, Tool, connect, java_exception};
+use crate::{Parser, Tool, connect, java_exception, losses};
 use plan::Row;
 use request::Request;
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-delete-records", parser: Parser::Jopt, command, run };
 
 fn command() -> Command {
-    let command = args::command("kafka-delete-records", "Delete the records of partitions up to an offset or a time")
+    let command = args::command("kafka-delete-records", "Delete records before an offset or a time")
+        .long_about(
+            "Delete the oldest records of partitions by advancing their log start offset. The topic, its configs and the committed \
+             offsets of consumer groups are kept. This cannot be undone, and requires a cleanup.policy that includes 'delete'.\n\n\
+             Select records with --topic and one of --before-offset, --before-time or --all, or with Apache Kafka's \
+             --offset-json-file. Nothing is deleted if any part of the request is invalid. In scripts, --topic requires --yes.",
+        )
         .args(connection_args())
         .next_help_heading("Partitions")
         .args([
-            value("topic", "TOPIC", "The topic; may be repeated").long_help(
-                "The topic; may be repeated. TOPIC:0,2 means some of its partitions. A range ends before its last number, as in \
-                 kafka-get-offsets: TOPIC:0-3 is 0, 1 and 2",
+            value("topic", "TOPIC", "Topic name; can be repeated").long_help(
+                "Topic name; can be repeated. Use TOPIC:0,2 to select partitions. Ranges exclude their end, as in \
+                 kafka-get-offsets: TOPIC:0-3 selects 0, 1 and 2",
             ),
-            value("partitions", "N,...", "Only these partitions of each topic [default: all]"),
+            value("partitions", "N,...", "Partitions to delete from [default: all]"),
         ])
         .next_help_heading("What to delete")
         .args([
-            value("before-offset", "OFFSET", "All records before this offset"),
-            value("before-time", "TIME", "All records before the first one since a time: -7d, 2026-01-31, 2026-01-31T08:30:00Z"),
-            flag("all", "All records that there are now"),
-            file("offset-json-file", "The partitions, and the first offset that each is to keep, in place of the flags above").long_help(
-                "The partitions, and the first offset that each is to keep, in place of the flags above: \
-                 {\"partitions\":[{\"topic\":\"orders\",\"partition\":0,\"offset\":42}],\"version\":1}. The offset -1 deletes all",
+            value("before-offset", "OFFSET", "Delete records before this offset"),
+            value("before-time", "TIME", "Delete records before this time").long_help(
+                "Delete everything before the first record at or after this time, such as -7d, 2026-01-31 or 2026-01-31T08:30:00Z",
             ),
-            flag("dry-run", "Show what would be deleted, and delete nothing"),
+            flag("all", "Delete all records"),
+            file("offset-json-file", "Read partitions and offsets from a JSON file").long_help(
+                "Read the first offset to keep in each partition from a JSON file: {\"partitions\": [{\"topic\": \"orders\", \
+                 \"partition\": 0, \"offset\": 42}], \"version\": 1}. An offset of -1 deletes all records",
+            ),
+            flag("dry-run", "Show what would be deleted"),
         ])
         .after_help(
             "Examples:\n  \
@@ -104,7 +115,11 @@ fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             let table = plan_table(&rows).render(session.width(), false);
             session.err.write_all(table.as_bytes())?;
         }
-        let question = format!("Delete {records} records at {servers}?");
+        if records > 0 && losses::asks(session, options) {
+            let topics: Vec<String> = options.values("topic").into_iter().map(str::to_owned).collect();
+            losses::warn_of_keepers(session, &admin, &topics).await?;
+        }
+        let question = format!("Delete {} at {servers}?", counted_with_commas(records.unsigned_abs(), "record"));
         if records > 0 && !session.confirm(&question, request.is_by_flags())? {
             return Ok(Exit::FAILURE);
         }
@@ -167,13 +182,15 @@ async fn delete(session: &mut Session, admin: &Admin, rows: &[Row]) -> anyhow::R
     if failed == 0 {
         return Ok(Exit::SUCCESS);
     }
+    // Retrying would not help if the profile is read-only.
+    if let Some(Err(error @ ClientError::Request(RequestError::Guarded { .. }))) = results.values().next() {
+        return Err(error.clone().into());
+    }
     let failure = Failure::new(format!("{failed} of {} partitions failed", results.len()));
     let is_forbidden = results.values().any(|result| result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::PolicyViolation)));
     let advice = match is_forbidden {
-        true => {
-            "a topic keeps its records if it matches the brokers' topic.policy.protected.pattern, or if its cleanup.policy lacks delete"
-        }
-        false => "the same call can be repeated for them",
+        true => "check that the topic does not match topic.policy.protected.pattern, and that its cleanup.policy includes delete",
+        false => "run the command again to retry them",
     };
     Ok(session.report(&failure.advise(advice).into()))
 }

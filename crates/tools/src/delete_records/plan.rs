@@ -153,8 +153,8 @@ async fn compacted(admin: &Admin, rows: &[Row]) -> Vec<Failure> {
         policy.is_some_and(|policy| !policy.split(',').any(|policy| policy.trim() == "delete"))
     });
     let failure = |(topic, _): (ConfigResource, _)| {
-        Failure::new(format!("topic '{}' is compacted, and brokers delete no records of such a topic", topic.name))
-            .advise("its cleanup.policy has to include delete")
+        Failure::new(format!("topic '{}' is compacted, so its records cannot be deleted", topic.name))
+            .advise("first set cleanup.policy=compact,delete, which also enables retention")
     };
     only_compacted.map(failure).collect()
 }

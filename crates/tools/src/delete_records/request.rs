@@ -39,30 +39,30 @@ impl Request {
             return Ok(Request::File(parse(&Node::root(&value, path, session.compat()))?));
         }
         if !options.has("topic") {
-            return Err(Usage::new("--topic is missing; or name the partitions in an --offset-json-file").into());
+            return Err(Usage::new("--topic or --offset-json-file is required").into());
         }
         for (at, name) in FLAGS.iter().enumerate() {
             options.conflict(name, &FLAGS[at + 1..])?;
         }
         let before = if let Some(offset) = options.parsed::<i64>("before-offset")? {
             if offset < 0 {
-                return Err(Usage(format!("--before-offset takes a number from 0, not {offset}; to delete every record, use --all")).into());
+                return Err(Usage(format!("--before-offset must be 0 or greater, not {offset}; to delete every record, use --all")).into());
             }
             Before::Offset(offset)
         } else if let Some(text) = options.value("before-time")? {
             let moment =
                 time::past(text, SystemClock::new().now_ms(), "--all").map_err(|error| Usage(format!("--before-time: {error}")))?;
             if !session.quiet() {
-                session.warn(format_args!("deleting what is older than {}", time::utc_and_local_text(moment)));
+                session.warn(format_args!("selecting records older than {}", time::utc_and_local_text(moment)));
             }
             Before::Time(moment)
         } else if options.has("all") {
             Before::Offset(END)
         } else {
             let flags = listed(FLAGS.map(|name| format!("--{name}")), "or");
-            return Err(Usage(format!("what to delete is missing: {flags}")).into());
+            return Err(Usage(format!("specify what to delete with {flags}")).into());
         };
-        let not_numbers = |text: &str| Usage(format!("'{text}' does not name partitions; try 0,2 or 0-3"));
+        let not_numbers = |text: &str| Usage(format!("invalid partition list '{text}'; try 0,2 or 0-3"));
         let chosen = match options.value("partitions")? {
             Some(text) => Some(Partitions::parse(text).ok_or_else(|| not_numbers(text))?),
             None => None,
@@ -71,7 +71,9 @@ impl Request {
         for argument in options.values("topic") {
             let (topic, partitions) = match (argument.split_once(':'), &chosen) {
                 (None, chosen) => (argument, chosen.clone().unwrap_or_else(Partitions::all)),
-                (Some(_), Some(_)) => return Err(Usage(format!("'{argument}' names partitions, and so does --partitions")).into()),
+                (Some(_), Some(_)) => {
+                    return Err(Usage(format!("'{argument}' already selects partitions, so --partitions cannot be used")).into());
+                }
                 (Some((topic, numbers)), None) => (topic, Partitions::parse(numbers).ok_or_else(|| not_numbers(numbers))?),
             };
             topics.push((topic.to_owned(), partitions));

@@ -17,6 +17,7 @@ pub(super) fn read(short: &Short, words: &[String], flags: &mut Vec<(String, Str
         let (kind, flag) = match operand.names {
             short::Names::Topic => (Kind::Cluster(Names::Topics), Some("topic")),
             short::Names::NewTopic => (Kind::Free, None),
+            short::Names::File => (Kind::Files, None),
             short::Names::Group => (Kind::Cluster(Names::Groups(Some(group_tools::Kind::Consumer))), None),
             short::Names::EntityType if has(&|id| id == "entity-type" || TYPE_FLAGS.iter().any(|(flag, _)| *flag == id)) => continue,
             short::Names::EntityType => {

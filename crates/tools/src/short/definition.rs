@@ -26,7 +26,7 @@ pub(crate) struct Short {
     pub(super) own_flags: fn() -> Vec<Arg>,
     /// Flags of one letter, besides [`LETTERS`].
     pub(super) letters: &'static [(char, &'static str)],
-    /// The words after the verb, each with the words of the tool that mean the same.
+    /// The words after the verb, each with the words of the tool that mean the same, if any do.
     pub(super) examples: &'static [(&'static str, &'static str)],
     /// Turns the operands and the own flags into flags of the tool.
     pub(super) translate: fn(&mut Sentence) -> Result<(), Usage>,
@@ -46,6 +46,7 @@ pub(crate) enum Names {
     Topic,
     /// A topic that does not exist yet.
     NewTopic,
+    File,
     /// A consumer group.
     Group,
     /// A flag of [`crate::configs::TYPE_FLAGS`] without its dashes. No entity follows a type that
@@ -124,6 +125,9 @@ impl Short {
 
     fn examples_in_both_forms(&self) -> String {
         let pair = |(short, long): &(&str, &str)| {
+            if long.is_empty() {
+                return format!("\n  ottla {} {short}", self.name());
+            }
             format!("\n  ottla {} {short}\n  {} --bootstrap-server localhost:9092 {long}", self.name(), self.tool.name)
         };
         self.examples.iter().map(pair).collect()

@@ -68,7 +68,7 @@ fn a_sentence_that_would_not_do_what_it_says_is_refused() {
         ("configs set client-metrics m metrics=a,interval.ms=1000", "each config is one word; put a blank"),
         ("configs set user u SCRAM-SHA-256=password=p,iterations=8192", "--user=u --add-config=SCRAM-SHA-256=[password=p,iterations=8192]"),
         ("topic consume t", "unknown command 'consume'; use 'ottla consume TOPIC'"),
-        ("topics create t 3", "'3' would be another topic; write -p 3"),
+        ("topics create t 3", "'3' is ambiguous; use -p 3"),
         ("consume t -g g -n -5", "-n cannot be negative"),
         ("consume t -f %s", "-f means --follow here"),
         ("topics list t", "unexpected argument 't'; to list only some topics use --topic"),

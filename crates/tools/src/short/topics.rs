@@ -4,17 +4,17 @@ use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
 use crate::exit::Usage;
 
-const TOPICS: Operand = Operand { names: Names::Topic, usage: "TOPIC...", help: "The topics, by name" };
+const TOPICS: Operand = Operand { names: Names::Topic, usage: "TOPIC...", help: "Topic names" };
 
 pub(super) const LIST: Short = Short {
     nouns: &["topics", "topic"],
     verbs: &["list", "ls"],
-    about: "List the topics",
+    about: "List topics",
     operands: &[],
     tool: &crate::topics::TOOL,
     action: Some("list"),
     flags: Flags::Only(&["topic", "exclude-internal"]),
-    own_flags: || vec![crate::args::value("topic", "REGEX", "Only topics whose whole name matches; may be repeated")],
+    own_flags: || vec![crate::args::value("topic", "REGEX", "Filter by full name; can be repeated")],
     letters: &[],
     examples: &[("--exclude-internal", "--list --exclude-internal")],
     translate: |sentence| sentence.end("to list only some topics use --topic REGEX"),
@@ -23,10 +23,10 @@ pub(super) const LIST: Short = Short {
 pub(super) const CREATE: Short = Short {
     verbs: &["create"],
     about: "Create topics",
-    operands: &[Operand { names: Names::NewTopic, usage: "TOPIC...", help: "The names of the new topics" }],
+    operands: &[Operand { names: Names::NewTopic, usage: "TOPIC...", help: "Names of the topics to create" }],
     action: Some("create"),
     flags: Flags::Only(&["topic", "if-not-exists", "partitions", "replication-factor", "replica-assignment", "config", "dry-run"]),
-    own_flags: Vec::new,
+    own_flags: topic_flag,
     letters: &[('p', "partitions"), ('r', "replication-factor"), ('c', "config")],
     examples: &[(
         "orders -p 3 -r 1 -c retention.ms=7d",
@@ -38,11 +38,11 @@ pub(super) const CREATE: Short = Short {
 
 pub(super) const DESCRIBE: Short = Short {
     verbs: &["describe", "show", "get"],
-    about: "Show the partitions, leaders, replicas and configs of topics",
-    operands: &[Operand { usage: "[TOPIC]...", help: "The topics, by name [default: all]", ..TOPICS }],
+    about: "Show partitions, configs, offsets and consumer groups",
+    operands: &[Operand { usage: "[TOPIC]...", help: "Topic names [default: all]", ..TOPICS }],
     action: Some("describe"),
     flags: Flags::Only(&["topic", "topic-id", "exclude-internal", "if-exists", "Describe"]),
-    own_flags: Vec::new,
+    own_flags: topic_flag,
     examples: &[("orders", "--describe --topic orders"), ("--under-replicated-partitions", "--describe --under-replicated-partitions")],
     translate: |sentence| {
         sentence.operands_to("topic", "TOPIC")?;
@@ -53,7 +53,7 @@ pub(super) const DESCRIBE: Short = Short {
 
 pub(super) const ALTER: Short = Short {
     verbs: &["alter"],
-    about: "Add partitions to topics, or change their configs",
+    about: "Add partitions or change topic configs",
     operands: &[TOPICS],
     action: Some("alter"),
     flags: Flags::Only(&["topic", "if-exists", "partitions", "replica-assignment", "config", "delete-config", "dry-run"]),
@@ -65,7 +65,7 @@ pub(super) const ALTER: Short = Short {
 
 pub(super) const DELETE: Short = Short {
     verbs: &["delete", "rm", "remove"],
-    about: "Delete topics with all their records",
+    about: "Delete topics and all their records",
     action: Some("delete"),
     flags: Flags::Only(&["topic", "if-exists", "dry-run"]),
     letters: &[],
@@ -74,13 +74,63 @@ pub(super) const DELETE: Short = Short {
     ..ALTER
 };
 
+pub(super) const PURGE: Short = Short {
+    verbs: &["purge"],
+    about: "Delete all records but keep the topics",
+    tool: &crate::delete_records::TOOL,
+    action: Some("all"),
+    flags: Flags::Only(&["topic", "partitions", "dry-run"]),
+    letters: &[('p', "partitions")],
+    examples: &[("orders --dry-run", "--topic orders --all --dry-run"), ("orders --yes", "--topic orders --all --yes")],
+    translate: |sentence| named(sentence, None),
+    ..DELETE
+};
+
+pub(super) const EXPORT: Short = Short {
+    verbs: &["export"],
+    about: "Print topic definitions as YAML or JSON",
+    operands: &[Operand { usage: "[TOPIC]...", help: "Topic names [default: all but internal topics]", ..TOPICS }],
+    tool: &crate::topics::declarative::export::TOOL,
+    action: None,
+    flags: Flags::All,
+    own_flags: Vec::new,
+    examples: &[("> topics.yaml", ""), ("orders --output json", "")],
+    translate: |sentence| {
+        sentence.operands_to("topic", "TOPIC")?;
+        sentence.check_topics(None)
+    },
+    ..LIST
+};
+
+pub(super) const APPLY: Short = Short {
+    verbs: &["apply"],
+    about: "Create and update topics from a YAML or JSON file",
+    operands: &[Operand { names: Names::File, usage: "FILE", help: "Topics file, or - for standard input" }],
+    tool: &crate::topics::declarative::apply::TOOL,
+    letters: &[('f', "file")],
+    examples: &[("topics.yaml", ""), ("topics.yaml --execute", ""), ("topics.yaml --check", "")],
+    translate: |sentence| {
+        if !sentence.has("file") {
+            let file = sentence.operand("FILE")?;
+            sentence.add("file", file);
+        }
+        sentence.end("apply one file at a time")
+    },
+    ..EXPORT
+};
+
+/// Replaces the tool's `--topic`, whose help mentions patterns.
+fn topic_flag() -> Vec<clap::Arg> {
+    vec![crate::args::value("topic", "TOPIC", "Topic name, instead of the TOPIC argument")]
+}
+
 /// Takes the new topics. A number beside a name is more likely meant as the number of partitions.
 fn create(sentence: &mut Sentence) -> Result<(), Usage> {
     let topics = sentence.operands("TOPIC")?;
     let is_number = |topic: &str| topic.bytes().all(|byte| byte.is_ascii_digit());
     let has_name = sentence.has("topic") || topics.iter().any(|topic| !is_number(topic));
     if let Some(number) = topics.iter().find(|topic| has_name && is_number(topic)) {
-        return Err(Usage(format!("'{number}' would be another topic; write -p {number} for partitions, or --topic {number} for a topic")));
+        return Err(Usage(format!("'{number}' is ambiguous; use -p {number} for partitions, or --topic {number} for a topic name")));
     }
     topics.into_iter().for_each(|topic| sentence.add("topic", topic));
     named(sentence, None)

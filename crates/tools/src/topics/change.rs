@@ -32,7 +32,7 @@ pub(super) async fn create(session: &mut Session, request: &Request, admin: &Adm
         if name.is_empty() {
             return Err(match session.compat() {
                 true => Failure::new("The given topic name '' cannot be represented in a request."),
-                false => Failure::new("the topic's name is empty").advise("is a variable unset?"),
+                false => Failure::new("the topic name is empty").advise("is a variable unset?"),
             }
             .into());
         }
@@ -147,7 +147,7 @@ async fn add_partitions(
         let text = match request.dry_run {
             true => Some(format!("Topic {name} can have {total_count} partitions.")),
             // Kafka's tool prints nothing here, so a pipe gets nothing either.
-            false => session.terminals.stdout.then(|| format!("Topic {name} has {total_count} partitions now.")),
+            false => session.terminals.stdout.then(|| format!("Topic {name} now has {total_count} partitions.")),
         };
         changed(
             outcome,
@@ -182,7 +182,7 @@ pub(super) async fn delete(session: &mut Session, request: &Request, admin: &Adm
         [name] => format!("topic '{name}' and all its records"),
         _ => format!("{} topics and all their records", names.len()),
     };
-    let despite = if request.asks && losses::warn_of_keepers(session, admin, names).await? { " all the same" } else { "" };
+    let despite = if request.asks && losses::warn_of_keepers(session, admin, names).await? { " anyway" } else { "" };
     if !session.confirm(&format!("Delete {what} at {servers}{despite}?"), by_pattern)? {
         return Ok(Exit::FAILURE);
     }

@@ -63,10 +63,10 @@ async fn check_deletions(request: &Request, admin: &Admin, names: &[String]) -> 
         let entries = entries?;
         let is_set = |name: &String| entries.iter().any(|entry| entry.name == *name && entry.source == ConfigSource::DynamicTopicConfig);
         if let Some(name) = request.deleted_configs.iter().find(|name| !is_set(name)) {
-            let failure = Failure::new(format!("topic '{}' has no {name} of its own", topic.name));
+            let failure = Failure::new(format!("topic '{}' does not override {name}", topic.name));
             return Err(match similar_config(name) {
                 Some(advice) => failure.advise(advice),
-                None => failure.advise("--describe shows the configs that it has"),
+                None => failure.advise("describe the topic to see its overrides"),
             }
             .into());
         }

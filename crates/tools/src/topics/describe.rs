@@ -10,6 +10,7 @@ use ottla_wire::internal::Collect;
 use serde::Serialize;
 
 use super::options::Filters;
+use super::stats::{self, TopicStats};
 use crate::output::{Cut, Table, TableCell, Tone, number, paint, printable, text};
 
 #[derive(Clone, Debug, Serialize)]
@@ -35,6 +36,8 @@ pub(super) struct TopicDescription {
     pub(super) configs: Vec<(String, String)>,
     #[serde(skip)]
     pub(super) min_insync_replicas: usize,
+    #[serde(skip)]
+    pub(super) stats: Option<TopicStats>,
     /// Sorted by number.
     pub(super) partitions: Vec<PartitionDescription>,
 }
@@ -202,10 +205,11 @@ pub(super) fn table(topics: &[TopicDescription], width: Option<usize>, color: bo
             continue;
         }
         let shows_elr = topic.partitions.iter().any(|it| it.elr.as_ref().is_some_and(|elr| !elr.is_empty()));
-        let mut columns = vec![number("PARTITION"), number("LEADER"), text("REPLICAS"), text("ISR")];
+        let mut columns = vec![number("PARTITION").or("PART"), number("LEADER"), text("REPLICAS"), text("ISR")];
         if shows_elr {
             columns.push(text("ELR"));
         }
+        columns.extend(topic.stats.iter().flat_map(|_| stats::COLUMNS));
         columns.push(text("STATE"));
         let mut table = Table::new(columns);
         for partition in &topic.partitions {
@@ -218,10 +222,14 @@ pub(super) fn table(topics: &[TopicDescription], width: Option<usize>, color: bo
             if shows_elr {
                 cells.push(partition.elr.as_deref().map(ids).unwrap_or_default().into());
             }
+            if let Some(stats) = &topic.stats {
+                cells.extend(stats.partitions.get(&partition.partition).copied().unwrap_or_default().cells());
+            }
             cells.push(state(partition, topic.min_insync_replicas));
             table.row(cells);
         }
         drawn.push_str(&table.render(width, color));
+        drawn.extend(topic.stats.as_ref().map(|stats| stats.summary(&topic.topic)));
     }
     drawn
 }
@@ -256,6 +264,7 @@ mod tests {
             replication_factor: 2,
             configs: vec![("min.insync.replicas".into(), "2".into()), ("a".into(), "b".into())],
             min_insync_replicas: 2,
+            stats: None,
             partitions: vec![
                 healthy.clone(),
                 PartitionDescription { partition: 1, isr: vec![1], elr: None, last_known_elr: None, ..healthy.clone() },

@@ -23,10 +23,10 @@ pub(super) async fn explain(error: &ClientError, request: &Request, admin: &Admi
             Err(_) => None,
         },
         Some(ErrorCode::InvalidTopicException) if error.to_string().contains("collides") => {
-            Some("choose a name that differs in more than '.' and '_', which are the same in metrics".to_owned())
+            Some("choose another name, because metric names treat '.' and '_' as the same".to_owned())
         }
         Some(ErrorCode::PolicyViolation) if error.to_string().contains("number of partitions") => {
-            Some("create it with fewer, then raise them in steps with --alter --partitions".to_owned())
+            Some("create it with fewer partitions, then add more in steps with --alter --partitions".to_owned())
         }
         _ => None,
     };

@@ -8,9 +8,11 @@
 
 mod change;
 mod configs;
+pub(crate) mod declarative;
 mod describe;
 mod explain;
 mod options;
+mod stats;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -26,7 +28,7 @@ use super::exit::{Exit, Failure};
 use super::output::{Format, print_json};
 use super::select::{self, Candidate, Selection};
 use super::session::{Session, runtime};
-use super::{Parser, Tool, connect, losses};
+use super::{Parser, Tool, connect, losses, units};
 use crate::client::admin::{Admin, ConfigEntry, ConfigResource, Results, TopicPartitionInfo};
 use crate::client::{ClientConfig, ClientError};
 use crate::common::topic_partition::TopicPartition;
@@ -197,19 +199,36 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
     };
     let patience = if session.compat() { Duration::MAX } else { CONTROLLER_PATIENCE };
     let mut reassignments = tokio::time::timeout(patience, reassignments(admin, &described)).await.unwrap_or_else(|_| {
-        session.warn("the controller does not answer, so reassignments are not shown and the rest may be old; check kafka-metadata-quorum");
+        session
+            .warn("the controller is not responding, so reassignments are omitted and the rest may be stale; check kafka-metadata-quorum");
         Ok(BTreeMap::new())
     })?;
+    let is_interactive = session.terminals.stdout && session.format() == Format::Table;
+    let wants_stats = is_interactive && !request.filters.by_partition() && !request.filters.overrides;
+    let has_too_many = described.len() > stats::MAX_TOPICS;
+    let mut stats = BTreeMap::new();
+    if wants_stats && !has_too_many {
+        stats = session.with_progress("Reading offsets", stats::fetch(admin, &described)).await;
+    }
     let mut topics = Vec::new();
     for topic in described {
         let entries = configs.remove(&ConfigResource::topic(&topic.name)).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))?;
-        topics.push(description(topic, entries, &mut reassignments));
+        let mut topic = description(topic, entries, &mut reassignments);
+        topic.stats = stats.remove(&topic.topic);
+        for (name, value) in topic.configs.iter_mut().filter(|_| is_interactive) {
+            value.extend(units::readable(name, value).map(|readable| format!(" ({readable})")));
+        }
+        topics.push(topic);
     }
     let topics = describe::filter(topics, &request.filters, &live_brokers);
     match session.format() {
         Format::Plain => session.out.write_all(describe::plain(&topics, &request.filters).as_bytes())?,
         Format::Table => session.out.write_all(describe::table(&topics, session.width(), session.color()).as_bytes())?,
         Format::Json => print_json(session, &topics)?,
+    }
+    if wants_stats && has_too_many && !session.quiet() {
+        session.out.flush()?;
+        session.warn(format_args!("describe at most {} topics to see offsets, sizes and consumer groups", stats::MAX_TOPICS));
     }
     Ok(exit)
 }
@@ -271,6 +290,7 @@ fn description(
         replication_factor: partitions.first().map_or(0, PartitionDescription::replication_factor),
         configs,
         min_insync_replicas,
+        stats: None,
         partitions,
     }
 }

@@ -60,56 +60,60 @@ pub(crate) const TOPIC_CONFIGS: &[&str] = &[
 
 pub(crate) fn command() -> Command {
     let command = args::command("kafka-topics", "Create, list, describe, alter and delete topics")
+        .long_about(
+            "Create, list, describe, alter and delete topics. Each call takes exactly one action. The options and the piped output \
+             match Apache Kafka's kafka-topics.sh.\n\n\
+             On a terminal, --describe also shows offsets, sizes, the last write and consumer groups, and --delete asks for \
+             confirmation. To manage topics from a YAML or JSON file, use 'ottla topics export' and 'ottla topics apply'.",
+        )
         .args(connection_args())
         .next_help_heading("Actions")
         .args([
-            flag("list", "List the topics, or those that --topic names"),
-            flag("describe", "Show partitions, leaders, replicas and configs"),
+            flag("list", "List topics"),
+            flag("describe", "Show partitions, replicas and configs"),
             flag("create", "Create a topic"),
-            flag("alter", "Add partitions to a topic, or change its configs"),
+            flag("alter", "Add partitions or change configs"),
             flag("delete", "Delete topics"),
         ])
         .next_help_heading("Topics")
         .args([
-            value("topic", "TOPIC", "The topic").long_help(
-                "The topic. For every action but --create a regular expression also does, and commas separate alternatives; \
-                 a topic of exactly that name goes before a pattern. May be repeated",
+            value("topic", "TOPIC", "Topic name or regular expression").long_help(
+                "Topic name or regular expression; can be repeated. Commas separate alternatives, and an exact name takes precedence \
+                 over a pattern. --create accepts only names",
             ),
-            value("topic-id", "ID", "The id of the topic to describe"),
-            flag("exclude-internal", "Leave out Kafka's own topics when listing or describing"),
-            flag("if-exists", "With --alter, --delete, --describe: a topic that does not exist is not an error"),
-            flag("if-not-exists", "With --create: a topic that already exists is not an error"),
+            value("topic-id", "ID", "ID of the topic to describe"),
+            flag("exclude-internal", "Exclude internal topics"),
+            flag("if-exists", "Ignore topics that do not exist"),
+            flag("if-not-exists", "Do not fail if the topic already exists"),
         ])
         .next_help_heading("Create and alter")
         .args([
-            value("partitions", "N", "The number of partitions [default with --create: the cluster's num.partitions]").long_help(
-                "The number of partitions of the topic to create or alter [default with --create: the cluster's num.partitions]. \
-                 Adding partitions changes which partition a key goes to",
+            value("partitions", "N", "Number of partitions").long_help(
+                "Total number of partitions. New topics default to the cluster's num.partitions. Adding partitions changes which \
+                 partition each key maps to",
             ),
-            value(
-                "replication-factor",
-                "N",
-                "The number of replicas of each partition [default: the cluster's default.replication.factor]",
+            value("replication-factor", "N", "Number of replicas per partition")
+                .long_help("Number of replicas per partition. Defaults to the cluster's default.replication.factor"),
+            value("replica-assignment", "B:B,...", "Assign replicas to brokers manually").long_help(
+                "Assign replicas to brokers manually. Separate broker IDs with colons and partitions with commas, as in 1:2,2:3. The \
+                 first broker of each partition is its preferred leader",
             ),
-            value("replica-assignment", "B:B,...", "The brokers of each partition, in place of the two above").long_help(
-                "The brokers of each partition's replicas: ids joined by ':' for a partition, partitions separated by commas, \
-                 as in 1:2,2:3. The first of each is the preferred leader",
-            ),
-            value("config", "NAME=VALUE", "A config of the topic; may be repeated").long_help(format!(
-                "A config of the topic to create or alter; may be repeated. The names are: {}",
+            value("config", "NAME=VALUE", "Set a topic config; can be repeated").long_help(format!(
+                "Set a topic config; can be repeated. Durations and sizes accept units, such as 7d or 1g. Available configs: {}",
                 TOPIC_CONFIGS.join(", ")
             )),
-            value("delete-config", "NAME", "With --alter: go back to the cluster's default for a config; may be repeated"),
-            flag("dry-run", "Check with the cluster what --create, --alter or --delete would do, and change nothing"),
+            value("delete-config", "NAME", "Reset a config to its default")
+                .long_help("Remove a config override from an existing topic, so that the cluster's default applies; can be repeated"),
+            flag("dry-run", "Validate the change without applying it"),
         ])
         .next_help_heading("Describe")
         .args([
-            flag("under-replicated-partitions", "Only partitions with fewer in-sync replicas than replicas"),
+            flag("under-replicated-partitions", "Only partitions with out-of-sync replicas"),
             flag("unavailable-partitions", "Only partitions without a live leader"),
-            flag("under-min-isr-partitions", "Only partitions with fewer in-sync replicas than min.insync.replicas"),
-            flag("at-min-isr-partitions", "Only partitions with exactly min.insync.replicas in-sync replicas"),
-            flag("topics-with-overrides", "Only topics with configs of their own, without their partitions"),
-            value("partition-size-limit-per-response", "N", "The most partitions to ask for at once [default: 2000]"),
+            flag("under-min-isr-partitions", "Only partitions below min.insync.replicas"),
+            flag("at-min-isr-partitions", "Only partitions at min.insync.replicas"),
+            flag("topics-with-overrides", "Only topics with config overrides"),
+            value("partition-size-limit-per-response", "N", "Partitions per response [default: 2000]"),
         ])
         .after_help(
             "Examples:\n  \
@@ -386,7 +390,8 @@ fn parse_pairs(texts: &[&str], kafkas_words: bool) -> Result<BTreeMap<String, St
                     "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
                 )),
                 _ => {
-                    Err(Failure::new(format!("--config {text} is not NAME=VALUE")).advise("write it as in --config retention.ms=86400000"))
+                    Err(Failure::new(format!("--config {text} is not NAME=VALUE"))
+                        .advise("for example, use --config retention.ms=86400000"))
                 }
             }
         })

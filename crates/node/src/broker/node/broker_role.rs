@@ -11,6 +11,7 @@ use tracing::{error, warn};
 use super::hung_disks::{GivenUp, HungDisks};
 use super::parts::NodeParts;
 use super::start_error::StartError;
+use super::startup_topics::StartupTopics;
 use super::{housekeeping, replication};
 use crate::broker::backup::last::{self, LastBackup};
 use crate::broker::backup::state::Backups;
@@ -182,6 +183,7 @@ impl BrokerParts {
         reserved: Vec<Bound<Reserved>>,
         admissions: Arc<Admissions>,
         given_up: GivenUp,
+        topics: &StartupTopics,
     ) -> Result<BrokerRole, StartError> {
         let config = self.config;
         let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&node.metadata), self.lifecycle);
@@ -197,6 +199,7 @@ impl BrokerParts {
         if let Some(tier) = self.tier.as_ref().filter(|_| backups.is_some()) {
             boxed(last::take_back(tier.storage().clone(), node.cluster_id.clone(), config.node_id)).await;
         }
+        Box::pin(topics.create_before_listening(&node)).await;
         let bound = reserved.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
         let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
         let tiering = self.tier.map(|tier| {

@@ -21,6 +21,7 @@ mod scrubs;
 pub mod serve;
 pub mod server;
 pub(crate) mod start_error;
+mod startup_topics;
 pub(crate) mod temporary;
 
 #[cfg(test)]

@@ -38,6 +38,8 @@ use self::secure::Secured;
 use super::load_bar::{LoadBar, LogLines};
 use super::missing_disk;
 use super::server::Server;
+pub(crate) use super::startup_topics::ReadTopics;
+use super::startup_topics::StartupTopics;
 use crate::broker::config::BrokerConfig;
 use crate::broker::schema_validation::registry;
 use crate::broker::schema_validation::validator::{OpenValidator, Validator};
@@ -54,7 +56,7 @@ const LAST_WORK_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Runs a node with the arguments after `ottla serve`, until it ends.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    main_with(args.into_iter().collect(), &[], no_validator)
+    main_with(args.into_iter().collect(), &[], no_validator, |_, _| Err("--topics is not available in an embedded broker".to_owned()))
 }
 
 fn no_validator(_: &BTreeMap<String, String>, _: fn(&str)) -> Result<Box<dyn Validator>, String> {
@@ -65,7 +67,7 @@ pub(crate) fn command_with(companions: &[Companion]) -> clap::Command {
     companions::add_option(command(), companions)
 }
 
-pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion], open_validator: OpenValidator) -> ExitCode {
+pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion], open_validator: OpenValidator, read_topics: ReadTopics) -> ExitCode {
     let options = match Options::parse_with(args, companions) {
         Ok(options) => options,
         Err(Stop::Help(help)) => {
@@ -78,7 +80,7 @@ pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion], open_vali
         }
     };
     let logging = loggers::start(if options.json_log { LogFormat::Json } else { LogFormat::Text }, || LogLines);
-    match logging.map_err(anyhow::Error::msg).and_then(|()| run(options, open_validator)) {
+    match logging.map_err(anyhow::Error::msg).and_then(|()| run(options, open_validator, read_topics)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let _ = writeln!(std::io::stderr(), "ottla serve: {}", one_line(&error));
@@ -87,9 +89,10 @@ pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion], open_vali
     }
 }
 
-fn run(mut options: Options, open_validator: OpenValidator) -> anyhow::Result<()> {
+fn run(mut options: Options, open_validator: OpenValidator, read_topics: ReadTopics) -> anyhow::Result<()> {
     let temporary = options.temporary_dir()?;
     if let Some(count) = options.nodes {
+        StartupTopics::read(read_topics, options.topics.as_deref(), 1, Some(count))?;
         return nodes::run(&options, count, temporary.as_ref().map(tempfile::TempDir::path));
     }
     let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
@@ -97,6 +100,8 @@ fn run(mut options: Options, open_validator: OpenValidator) -> anyhow::Result<()
     let secured = options.secure.then(|| Secured::node(&options, &mut file.properties)).transpose()?;
     let config = parse_config(&file.properties)?;
     check_properties(&options, &file, &config)?;
+    let brokers = (!config.roles_are_given()).then_some(1);
+    let topics = StartupTopics::read(read_topics, options.topics.as_deref(), config.num_partitions, brokers)?;
     if !options.expects_no_data() {
         missing_disk::check_node(&config)?;
     }
@@ -111,7 +116,7 @@ fn run(mut options: Options, open_validator: OpenValidator) -> anyhow::Result<()
     registry::prepare(open_validator, config.originals(), has_registry);
     open_files::raise_limit();
     let runtime = Workers::start().context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(config, secured.as_ref(), &options));
+    let result = runtime.block_on(serve(config, secured.as_ref(), &options, &topics));
     // Work that still runs on the pool should end before its directory is deleted.
     Workers::stop(runtime, LAST_WORK_PATIENCE);
     drop(temporary);
@@ -148,7 +153,7 @@ fn take_line_of_parent(line: &[u8]) {
 
 /// Starts the node, with a progress bar on a terminal if it is wanted. Then prints that the node is
 /// ready, and waits for the signal to stop.
-async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Options) -> anyhow::Result<()> {
+async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Options, topics: &StartupTopics) -> anyhow::Result<()> {
     let has_parent = options.until_stdin_ends && std::env::var_os(service_states::ON_STDIN).is_some();
     let mut stop = if has_parent { StopSignals::with_lines(take_line_of_parent) } else { StopSignals::new(options.until_stdin_ends) }?;
     let config = Arc::new(config);
@@ -163,7 +168,7 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
         remote_start(options, config).note().map_err(|error| one_line(&error))?;
         stays_secure::note_node(options, config, image, certificates.as_deref()).map_err(|error| one_line(&error))
     };
-    let started = Server::start_until(Arc::clone(&config), SystemClock::shared(), progress, before_ports, stop.received()).await;
+    let started = Server::start_until(Arc::clone(&config), SystemClock::shared(), progress, topics, before_ports, stop.received()).await;
     let Ok(server) = started.map_err(advice::explained)? else {
         info!("stopped before the node was ready");
         return Ok(());
@@ -177,10 +182,14 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
         properties: config.originals(),
         json_log: options.json_log,
     };
+    let starting = async {
+        server.wait_for_topics(topics).await?;
+        companions.start(&options.companions, host).await
+    };
     let failure = tokio::select! {
         biased;
-        started = companions.start(&options.companions, host) => started.err(),
-        () = stop.received() => Some(anyhow!("stopped before the services were ready")),
+        started = starting => started.err(),
+        () = stop.received() => Some(anyhow!("stopped before the topics and services were ready")),
     };
     if let Some(failure) = failure {
         companions.stop().await;

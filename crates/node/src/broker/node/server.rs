@@ -26,6 +26,7 @@ use super::broker_role::{BrokerParts, BrokerRole};
 use super::hung_disks::HungDisks;
 use super::parts::{NodeParts, format_options, log_dirs_options};
 pub use super::start_error::StartError;
+use super::startup_topics::StartupTopics;
 use super::{directories, founding, full_disks, pauses};
 use crate::broker::config::tiering::TieringConfig;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
@@ -77,7 +78,8 @@ impl Server {
     /// Starts a node, and returns when it serves clients. `progress` shows how many logs are
     /// loaded.
     pub async fn start(config: Arc<BrokerConfig>, clock: Arc<dyn Clock>, progress: Arc<LoadProgress>) -> Result<Server, StartError> {
-        let Ok(server) = Server::start_until(config, clock, progress, |_, _| Ok(()), std::future::pending::<Infallible>()).await?;
+        let topics = StartupTopics::default();
+        let Ok(server) = Server::start_until(config, clock, progress, &topics, |_, _| Ok(()), std::future::pending::<Infallible>()).await?;
         Ok(server)
     }
 
@@ -88,6 +90,7 @@ impl Server {
         config: Arc<BrokerConfig>,
         clock: Arc<dyn Clock>,
         progress: Arc<LoadProgress>,
+        topics: &StartupTopics,
         before_ports: impl FnOnce(&BrokerConfig, &MetadataImage) -> Result<(), String>,
         stop: impl Future<Output = T>,
     ) -> Result<Result<Server, T>, StartError> {
@@ -184,7 +187,7 @@ impl Server {
             let replicas = Arc::clone(broker.replicas());
             let started = tokio::select! {
                 biased;
-                started = broker.start(Arc::clone(&server.node), for_brokers, admissions, server.hung_disks.given_up()) => Ok(started?),
+                started = broker.start(Arc::clone(&server.node), for_brokers, admissions, server.hung_disks.given_up(), topics) => Ok(started?),
                 stopped = stop => Err(stopped),
             };
             match started {
@@ -222,6 +225,18 @@ impl Server {
     #[cfg(test)]
     pub(super) fn metadata_without_space(&self) -> &AtomicU64 {
         &self.metadata_without_space
+    }
+
+    /// Waits until the topics exist. A node that is only a controller leaves them to the brokers.
+    pub(super) async fn wait_for_topics(&self, topics: &StartupTopics) -> anyhow::Result<()> {
+        if self.broker.is_none() {
+            return Ok(());
+        }
+        tokio::select! {
+            biased;
+            result = topics.finish(&self.node) => result,
+            reason = self.failed() => anyhow::bail!(reason),
+        }
     }
 
     /// Returns the `host:port` to which clients connect.

@@ -1,6 +1,6 @@
 //! Lists the topics, and measures those that the screen shows.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use ottla_wire::internal::Collect;
@@ -124,7 +124,7 @@ async fn measure(
     let now = Instant::now();
     let lacks_size = |measured: &Measured| measured.size.is_none_or(|(at, _)| now - at >= SIZES_LAST);
     led.retain(|(partition, _)| measured.get(&partition.topic).is_some_and(lacks_size));
-    let sizes = sizes(admin, &led).await;
+    let sizes = crate::tiered::partition_sizes(admin, &led).await;
     let mut all = Vec::new();
     for (name, listed) in topics {
         let Some(measured) = measured.get_mut(name) else { continue };
@@ -158,19 +158,4 @@ async fn measure(
         all.push((name.clone(), figures));
     }
     all
-}
-
-/// Returns the size of each partition on its leader. A user without the right to describe the
-/// cluster gets none.
-async fn sizes(admin: &Admin, led: &[(TopicPartition, i32)]) -> BTreeMap<TopicPartition, i64> {
-    let brokers: BTreeSet<i32> = led.iter().map(|(_, leader)| *leader).collect_set();
-    let partitions: Vec<TopicPartition> = led.iter().map(|(partition, _)| partition.clone()).collect();
-    let described = admin.describe_log_dirs(&Vec::from_iter(brokers), Some(&partitions)).await;
-    let size = |(partition, leader): &(TopicPartition, i32)| {
-        let mut replicas = described.get(leader)?.as_ref().ok()?.values().filter_map(|directory| directory.replicas.get(partition));
-        Some((partition.clone(), replicas.find(|replica| !replica.is_future)?.size))
-    };
-    let mut sizes = led.iter().filter_map(size).collect_map();
-    crate::tiered::add_remote_bytes(admin, &mut sizes).await;
-    sizes
 }

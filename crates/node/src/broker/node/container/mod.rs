@@ -76,7 +76,7 @@ fn launch(file: &Path) -> anyhow::Result<()> {
     }
     let mut node = process::Command::new(program);
     node.arg0("ottla").args(["serve", "--config"]).arg(file).env(IN_CONTAINER, "1").env("KAFKA_LOG", filter);
-    for (variable, option) in [("OTTLA_WITH", "--with"), ("OTTLA_REMOTE", "--remote")] {
+    for (variable, option) in [("OTTLA_WITH", "--with"), ("OTTLA_REMOTE", "--remote"), ("OTTLA_TOPICS", "--topics")] {
         if let Some(value) = environment.get(variable).filter(|value| !value.is_empty()) {
             node.arg(option).arg(value);
         }

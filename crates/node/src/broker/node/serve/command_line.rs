@@ -37,6 +37,7 @@ pub(super) struct Options {
     overrides: Vec<(String, String)>,
     /// The URL or the absolute directory of `--remote`.
     pub(super) remote: Option<String>,
+    pub(super) topics: Option<PathBuf>,
     pub(super) ephemeral: bool,
     new_cluster: bool,
     pub(super) secure: bool,
@@ -101,6 +102,18 @@ pub fn command() -> Command {
                 .help("Tier new topics to a bucket, and back the cluster up there: s3://BUCKET/PREFIX, gs://…, az://… or a directory")
                 .value_parser(value_parser!(PathBuf))
                 .value_hint(ValueHint::DirPath),
+        )
+        .arg(
+            Arg::new("topics")
+                .long("topics")
+                .value_name("FILE")
+                .help("Create missing topics from a YAML or JSON file")
+                .long_help(
+                    "Create the missing topics of a YAML or JSON file at startup. Existing topics are not changed. See 'ottla topics \
+                     apply --help' for the file format",
+                )
+                .value_parser(value_parser!(PathBuf))
+                .value_hint(ValueHint::FilePath),
         )
         .arg(
             Arg::new("log-format")
@@ -207,6 +220,7 @@ impl Options {
             config: path("config").or_else(|| path("file")),
             overrides: matches.get_many("override").into_iter().flatten().cloned().collect(),
             remote: path("remote").map(|url| remote::absolute(&url.to_string_lossy())),
+            topics: path("topics"),
             ephemeral: matches.get_flag("ephemeral"),
             new_cluster: matches.get_flag("new-cluster"),
             secure: matches.contains_id("secure"),

@@ -174,6 +174,10 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
                 }
                 Some(Event::Ended { id, status }) => {
                     running.remove(&id);
+                    // The other nodes may be waiting for this one to create their topics.
+                    if options.topics.is_some() && !addresses.contains_key(&id) {
+                        break Err(anyhow::anyhow!("node {id} failed to start ({status})"));
+                    }
                     let node = &nodes[usize::from(id) - 1];
                     let file = shell_word(&node.properties_file().to_string_lossy());
                     let again = format!("start it again with: ottla serve --config {file}");
@@ -228,6 +232,9 @@ fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>)
     let program = ottla_wire::internal::process::program().context("cannot find this program")?;
     let mut command = Command::new(program);
     command.arg("serve").arg("--config").arg(node.properties_file()).arg("--until-stdin-ends").args(options.words_for_nodes());
+    if let Some(topics) = &options.topics {
+        command.arg("--topics").arg(topics);
+    }
     command.env(service_states::ON_STDIN, "1");
     if has_registry(&options.companions) {
         command.env(own_registry::ON_STDIN, "1");
