@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::config::address_map::AddressMap;
 use crate::security::internal::lacks_mechanism;
 use crate::security::sasl::SaslClient;
 use crate::security::security_protocol::SecurityProtocol;
@@ -18,6 +19,8 @@ pub(super) const GSSAPI: &str = "GSSAPI";
 pub struct Credentials {
     tls: Option<Arc<ClientTls>>,
     pub(super) mechanism: Option<Mechanism>,
+    /// Where to find the hosts that TLS and Kerberos authenticate.
+    pub(super) address_map: AddressMap,
 }
 
 #[derive(Clone, Debug)]
@@ -58,6 +61,7 @@ impl Credentials {
         Ok(Credentials {
             tls: protocol.uses_tls().then(|| ClientTls::new(settings)).transpose()?.map(Arc::new),
             mechanism: protocol.uses_sasl().then(mechanism).transpose()?,
+            address_map: AddressMap::default(),
         })
     }
 

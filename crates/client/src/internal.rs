@@ -1,12 +1,16 @@
 //! What ottla's other crates need from the client. It is not part of the API, and may change in any
 //! release.
 
+use std::sync::Arc;
+
 pub use crate::admin::group_offsets::offsets_of_groups;
 pub use crate::admin::streams_groups::{StreamsGroupDetails, streams_group_details};
 use crate::admin::{AclBinding, Admin};
 use crate::cluster::Cluster;
 pub use crate::committed::offset_commit_topics_by_id;
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
+pub use crate::config::address_map::{AddressMap, CONNECT_TO, CONNECT_TO_OVERRIDES};
+pub use crate::config::bootstrap::with_default_port;
 pub use crate::config::choices::properties;
 pub use crate::config::is_property_of;
 pub use crate::conn::login::prepare as prepare_login;
@@ -20,7 +24,13 @@ pub use crate::group::Woken;
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 pub use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn, refused};
 use crate::protocol::messages::fetch_response::PartitionData;
+pub use crate::reachability::{Reachability, UnreachableListeners};
 use crate::{Consumer, TopicPartition};
+
+/// Returns the outcomes of the client's attempts to connect. They keep no connection open.
+pub fn reachability(cluster: &Cluster) -> Arc<Reachability> {
+    cluster.reachability()
+}
 
 /// Makes one attempt to connect to a node of `cluster`, at any address that its name has.
 pub async fn connect(
@@ -30,7 +40,9 @@ pub async fn connect(
     credentials: &Credentials,
 ) -> Result<Connection, ConnectFailures> {
     let servers = [(host.to_owned(), port)];
-    let (connection, _) = crate::pool::connect_any(&servers, options, credentials).await?;
+    let (connection, _) = crate::pool::connect_any(&servers, options, credentials)
+        .await
+        .inspect_err(|failures| cluster.note_failure(&servers[0], failures))?;
     if let Err(error) = cluster.check_cluster_id(&connection, options.setup_timeout).await {
         let failure = ConnectFailure { server: crate::pool::text(&servers[0]), address: Some(connection.peer()), error };
         return Err(ConnectFailures { failures: vec![failure] });

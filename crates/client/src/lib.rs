@@ -61,6 +61,7 @@ pub mod metadata;
 pub mod nodes;
 pub mod pool;
 pub mod producer;
+mod reachability;
 pub mod retry;
 pub mod share_consumer;
 #[doc(hidden)]

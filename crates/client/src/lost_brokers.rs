@@ -4,10 +4,12 @@
 //! connection that breaks and is made again at once is not reported.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use tokio::sync::{Notify, watch};
 
 use super::conn::{ConnectError, ConnectFailures, Disconnect};
+use super::reachability::Reachability;
 
 /// Why each lost broker cannot be reached, by its address (`host:port`).
 pub type LostBrokers = BTreeMap<String, String>;
@@ -17,6 +19,7 @@ pub(super) struct Losses {
     now: watch::Sender<LostBrokers>,
     /// Notified when a connection that this side wanted to keep has ended.
     pub(super) broken: Notify,
+    pub(super) reachability: Arc<Reachability>,
 }
 
 impl Losses {
@@ -41,12 +44,13 @@ impl Losses {
     }
 
     pub(super) fn found(&self, server: &str) {
+        self.reachability.reached(server);
         self.now.send_if_modified(|lost| lost.remove(server).is_some());
     }
 }
 
 /// Returns the reasons of all addresses, each of them once.
-fn reason(failures: &ConnectFailures) -> String {
+pub(super) fn reason(failures: &ConnectFailures) -> String {
     let mut reasons: Vec<String> = Vec::new();
     for failure in &failures.failures {
         let reason = match &failure.error {

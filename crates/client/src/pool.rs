@@ -370,7 +370,7 @@ pub(super) fn connect_any_except<'a>(
         let limit = options.setup_timeout;
         let mut failures = Vec::new();
         let mut lookups = JoinSet::new();
-        for (index, (host, port)) in servers.iter().cloned().enumerate() {
+        for (index, (host, port)) in servers.iter().map(|server| credentials.address_map.actual(server)).enumerate() {
             lookups.spawn(async move { (index, resolve(&host, port, limit).await) });
         }
         // In the order of the servers, then of their addresses.
@@ -403,7 +403,8 @@ pub(super) fn connect_any_except<'a>(
                             waiting.extend(found.enumerate().map(|(rank, address)| (index, rank, address)));
                         }
                         Some(Ok((index, Err(error)))) => {
-                            failures.push((index, 0, ConnectFailure { server: text(&servers[index]), address: None, error }));
+                            let server = text(&credentials.address_map.actual(&servers[index]));
+                            failures.push((index, 0, ConnectFailure { server, address: None, error }));
                         }
                         Some(Err(_)) | None => {}
                     }

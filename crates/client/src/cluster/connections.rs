@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -12,12 +13,16 @@ use crate::boxed::Boxed;
 use crate::common::random::Random;
 use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
-use crate::lost_brokers::LostBrokers;
+use crate::lost_brokers::{self, LostBrokers};
 use crate::metadata::Broker;
 use crate::pool::{self, Pool, Standing, Use, first_of};
 use crate::protocol::api_key::ApiKey;
 use crate::protocol::codec::Request;
 use crate::protocol::error_code::ErrorCode;
+use crate::reachability::{Brokers, Reachability};
+
+/// An attempt that the end of its call cuts off sooner than this says nothing about the address.
+const CONCLUSIVE_WAIT: Duration = Duration::from_millis(900);
 
 impl Cluster {
     /// Returns a connection to the least loaded of the brokers in use, otherwise to any known
@@ -69,6 +74,9 @@ impl Cluster {
                     Ok(self.lent(connection))
                 }
                 Err(ClientError::Connect(mut error)) => {
+                    if error.failures.iter().any(is_conclusive) {
+                        self.reachability().bootstrap_failed();
+                    }
                     failures.retain(|failure| error.failures.iter().all(|other| other.server != failure.server));
                     error.failures.extend(failures);
                     Err(error.into())
@@ -92,15 +100,30 @@ impl Cluster {
         let start = Instant::now();
         let connecting =
             pool.connection(broker.id, use_, &broker.host, port, |connection, limit| self.check_identity(broker, connection, limit));
-        let connection = match self.deadline {
-            None => connecting.await?,
-            Some(deadline) => match timeout_at(deadline, connecting).await {
-                Ok(outcome) => outcome?,
-                Err(_) => return failed(ConnectError::TimedOut(start.elapsed())),
-            },
+        let outcome = match self.deadline {
+            None => connecting.await,
+            Some(deadline) => timeout_at(deadline, connecting).await.unwrap_or_else(|_| failed(ConnectError::TimedOut(start.elapsed()))),
         };
+        let connection = outcome.inspect_err(|failures| self.note_failure(&(broker.host.clone(), port), failures))?;
         self.learn_features(&connection);
         Ok(self.lent(connection))
+    }
+
+    pub(crate) fn reachability(&self) -> Arc<Reachability> {
+        Arc::clone(&self.inner.pool.losses().reachability)
+    }
+
+    /// Records that connecting to an advertised address has failed.
+    pub(crate) fn note_failure(&self, server: &(String, u16), failures: &ConnectFailures) {
+        if failures.authentication().is_some() || !failures.failures.iter().any(is_conclusive) {
+            return;
+        }
+        let (metadata, map) = (self.metadata(), &self.inner.pool.credentials().address_map);
+        let (mapped, unmapped): (Vec<&Broker>, Vec<&Broker>) =
+            metadata.brokers.values().partition(|it| map.get(&it.host, it.port).is_some());
+        let unmapped = unmapped.iter().filter_map(|it| Some(pool::text(&(it.host.clone(), u16::try_from(it.port).ok()?)))).collect();
+        let brokers = Brokers { unmapped, mapped: mapped.len(), total: metadata.brokers.len() };
+        self.reachability().failed(pool::text(server), lost_brokers::reason(failures), brokers);
     }
 
     /// Returns a connection to a broker. Fetches metadata once if the broker is unknown.
@@ -213,6 +236,10 @@ impl Cluster {
     pub fn close(&self) {
         self.own.as_ref().map_or(&self.inner.pool, |(_, pool)| pool).close();
     }
+}
+
+fn is_conclusive(failure: &ConnectFailure) -> bool {
+    !matches!(failure.error, ConnectError::TimedOut(waited) if waited < CONCLUSIVE_WAIT)
 }
 
 /// Reconnects after each connection that broke.

@@ -158,8 +158,10 @@ impl Cluster {
         of_brokers: &[ConnectFailure],
     ) -> Result<Connection, ClientError> {
         let (servers, credentials) = (&self.inner.bootstrap, self.inner.pool.credentials());
+        let note_answer = |index: usize| self.reachability().bootstrap_answered(text(&credentials.address_map.actual(&servers[index])));
         let Some((check, expected)) = self.expected_id() else {
             let (connection, index) = connect_any(servers, options, credentials).await?;
+            note_answer(index);
             if let Some(check) = &self.inner.identity_check {
                 check.last_bootstrap_server.store(index, Ordering::Relaxed);
             }
@@ -182,6 +184,7 @@ impl Cluster {
                 Err(error) => error,
                 Ok(response) => match compare(&expected, &response) {
                     Ok(()) => {
+                        note_answer(index);
                         check.last_bootstrap_server.store(index, Ordering::Relaxed);
                         return self.check_advertised_listeners(&server, &response, of_brokers).map(|()| connection);
                     }

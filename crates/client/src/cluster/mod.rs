@@ -127,14 +127,17 @@ impl Cluster {
                 crate::conn::login::prepare(config).await.map_err(ClientError::Connect)?;
             }
             let pool = Pool::new(config, client_id);
-            let mut bootstrap: Vec<_> = config.bootstrap_servers().iter().map(|server| (server.host.clone(), server.port)).collect();
+            let map = &config.credentials().address_map;
+            let mut bootstrap: Vec<_> = config.bootstrap_servers().iter().map(|it| map.advertised((it.host.clone(), it.port))).collect();
             let resolve_timeout = config.millis("bootstrap.resolve.timeout.ms");
             // A client that connects later looks the names up again for as long as a call lasts.
             if !resolve_timeout.is_zero() && !config.connects_later() {
-                await_address(&bootstrap, resolve_timeout, config.millis("retry.backoff.ms")).await?;
+                let actual: Vec<_> = bootstrap.iter().map(|server| map.actual(server)).collect();
+                await_address(&actual, resolve_timeout, config.millis("retry.backoff.ms")).await?;
             }
             if config.string("client.dns.lookup") == Some("resolve_canonical_bootstrap_servers_only") {
-                bootstrap = canonical_servers(bootstrap, pool.options().setup_timeout).await;
+                let (mapped, unmapped): (Vec<_>, Vec<_>) = bootstrap.into_iter().partition(|it| map.get(&it.0, it.1.into()).is_some());
+                bootstrap = [mapped, canonical_servers(unmapped, pool.options().setup_timeout).await].concat();
             }
             let call_timeout = match config.kind() {
                 ClientKind::Producer => config.millis("max.block.ms"),
@@ -302,7 +305,13 @@ impl Cluster {
     /// Tells the guard which cluster the client has reached. Fails if it must not work there.
     fn inform_guard(&self, response: &MetadataResponse) -> Result<(), RequestError> {
         let Some(guard) = &self.inner.guard else { return Ok(()) };
-        let nodes = response.brokers.iter().map(|node| format!("{}:{}", node.host, node.port));
+        let nodes = response.brokers.iter().flat_map(|node| {
+            let actual = self.inner.pool.credentials().address_map.get(&node.host, node.port);
+            // A mapped loopback address is that of another machine or container, not of a cluster here.
+            let is_loopback = node.host == "localhost" || node.host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+            let advertised = (actual.is_none() || !is_loopback).then(|| format!("{}:{}", node.host, node.port));
+            advertised.into_iter().chain(actual.map(|(host, port)| format!("{host}:{port}")))
+        });
         guard.meets(response.cluster_id.as_deref(), nodes).map_err(|(api, reason)| RequestError::Guarded { api, reason })
     }
 
@@ -345,7 +354,9 @@ impl Cluster {
         let same =
             |host: &str| host.parse().is_ok_and(|address: std::net::IpAddr| address == ip) || (host == "localhost" && ip.is_loopback());
         let mut matching = response.brokers.iter().filter(|broker| broker.port == i32::from(port) && same(&broker.host));
-        if let (Some(broker), None) = (matching.next(), matching.next()) {
+        if let (Some(broker), None) = (matching.next(), matching.next())
+            && self.inner.pool.credentials().address_map.get(&broker.host, broker.port).is_none()
+        {
             if let Some(check) = &self.inner.identity_check {
                 check.note_reached_broker();
             }

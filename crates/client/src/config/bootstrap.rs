@@ -47,6 +47,18 @@ impl fmt::Display for BootstrapServer {
     }
 }
 
+/// Adds Kafka's default port to each host in a list that has none.
+pub fn with_default_port(servers: &str) -> String {
+    const DEFAULT_PORT: u16 = 9092;
+    let complete = |server: &str| {
+        let host = server.split_once("://").map_or(server, |(_, host)| host).trim();
+        // A number alone is a port without its host, which the client rejects.
+        let lacks_port = host.ends_with(']') || !(host.contains(':') || host.bytes().all(|byte| byte.is_ascii_digit()));
+        if lacks_port { format!("{}:{DEFAULT_PORT}", server.trim()) } else { server.to_owned() }
+    };
+    servers.split(',').map(complete).collect::<Vec<_>>().join(",")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,7 +11,8 @@
 //! Source: `ConfigDef`, `CommonClientConfigs`, `ProducerConfig`; KIP-1147 for the order of the
 //! sources; KIP-421 for providers.
 
-mod bootstrap;
+pub(crate) mod address_map;
+pub(crate) mod bootstrap;
 pub(crate) mod choices;
 mod definitions;
 mod providers;
@@ -23,6 +24,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use address_map::{AddressMap, CONNECT_TO, CONNECT_TO_OVERRIDES};
 pub use bootstrap::BootstrapServer;
 use value::{Value, parse, parse_type};
 
@@ -249,6 +251,15 @@ impl ClientConfigBuilder {
         let profile = profile.map_err(|reason| ConfigError::rule("profile", reason))?;
         if ADDRESS_KEYS.iter().any(|key| profile.properties.contains_key(*key)) {
             self.given.remove(&Source::Environment);
+            // The guards would not know that the profile's address may lead to another cluster.
+            let is_redirected =
+                self.given.values().filter_map(|it| it.get(CONNECT_TO)).any(|it| Some(it) != profile.properties.get(CONNECT_TO));
+            if is_redirected && !profile.name.is_empty() {
+                return Err(ConfigError::rule(
+                    CONNECT_TO,
+                    format!("{CONNECT_TO} cannot override profile '{}'; use --connect-to", profile.name),
+                ));
+            }
         }
         self.profile = Some(profile);
         Ok(())
@@ -345,8 +356,10 @@ impl ClientConfig {
         config.check_lists()?;
         config.check_rules()?;
         config.servers = config.bootstrap()?;
+        let address_map = AddressMap::from_properties(|key| merged.get(key).map(|(text, _)| text.as_str()))?;
         let settings: Settings = merged.into_iter().map(|(key, (text, _))| (key, text)).collect();
         config.load_credentials(&settings.with_references(references))?;
+        config.credentials.address_map = address_map;
         Ok(config)
     }
 
@@ -529,6 +542,8 @@ fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
         "security.inter.broker.protocol",
         "ssl.client.auth",
     ];
+    // `is_known` leaves these out, so that services do not take them from their users' requests.
+    let keys = keys.filter(|key| ![CONNECT_TO, CONNECT_TO_OVERRIDES].contains(key));
     let unknown: Vec<String> =
         keys.filter(|key| !is_known(key) && !is_of_registry(key) && !OF_BROKERS.contains(key)).map(with_hint).collect();
     (!unknown.is_empty()).then(|| format!("These configurations are not known and have no effect: {}", unknown.join(", ")))

@@ -145,7 +145,11 @@ pub struct ConnectFailure {
 
 impl fmt::Display for ConnectFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let port = self.server.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
         match self.address {
+            Some(address) if port.is_some_and(|port| port != address.port()) => {
+                write!(f, "{} (via {address}): {}", self.server, self.error)
+            }
             Some(address) if address.to_string() != self.server => write!(f, "{} ({}): {}", self.server, address.ip(), self.error),
             _ => write!(f, "{}: {}", self.server, self.error),
         }

@@ -1,0 +1,65 @@
+//! The property `connect.to`, which maps advertised addresses to those at which the brokers are
+//! reachable, such as forwarded ports.
+//!
+//! Invariant: a mapping changes only where the socket connects. TLS, Kerberos and the metadata keep
+//! the advertised name.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{BootstrapServer, ConfigError};
+
+/// The property with `ADVERTISED=ACTUAL` pairs, separated by commas.
+pub const CONNECT_TO: &str = "connect.to";
+/// Carries the pairs of `--connect-to`, which replace only those of [`CONNECT_TO`] for the same address.
+pub const CONNECT_TO_OVERRIDES: &str = "connect.to.overrides";
+
+type Address = (String, u16);
+
+/// The actual address for each advertised one. Host names are in lower case.
+#[derive(Clone, Debug, Default)]
+pub struct AddressMap(Arc<BTreeMap<Address, Address>>);
+
+impl AddressMap {
+    /// Parses pairs that are separated by commas.
+    pub fn parse(text: &str) -> Result<AddressMap, String> {
+        let address = |text: &str| BootstrapServer::parse(CONNECT_TO, text.trim()).ok().map(|it| (it.host.to_ascii_lowercase(), it.port));
+        let mut map = BTreeMap::new();
+        for pair in text.split(',') {
+            let (from, to) = pair.split_once('=').unwrap_or_default();
+            let (Some(advertised), Some(actual)) = (address(from), address(to)) else {
+                return Err(format!("expected ADVERTISED=ACTUAL with both ports, such as kafka:9092=localhost:19092, not '{pair}'"));
+            };
+            if map.insert(advertised, actual.clone()).is_some_and(|earlier| earlier != actual) {
+                return Err(format!("{} is mapped to two addresses; remove one", from.trim()));
+            }
+        }
+        Ok(AddressMap(Arc::new(map)))
+    }
+
+    pub(super) fn from_properties<'a>(property: impl Fn(&str) -> Option<&'a str>) -> Result<AddressMap, ConfigError> {
+        let mut all = BTreeMap::new();
+        for text in [CONNECT_TO, CONNECT_TO_OVERRIDES].into_iter().filter_map(property).filter(|text| !text.trim().is_empty()) {
+            let map = AddressMap::parse(text).map_err(|reason| ConfigError::invalid(CONNECT_TO, text, reason))?;
+            all.extend(Arc::unwrap_or_clone(map.0));
+        }
+        Ok(AddressMap(Arc::new(all)))
+    }
+
+    /// Returns the actual address, or `None` if this one is not mapped.
+    pub(crate) fn get(&self, host: &str, port: i32) -> Option<&Address> {
+        self.0.get(&(host.to_ascii_lowercase(), u16::try_from(port).ok()?))
+    }
+
+    /// Returns the address to which the socket connects.
+    pub(crate) fn actual(&self, server: &Address) -> Address {
+        self.get(&server.0, server.1.into()).unwrap_or(server).clone()
+    }
+
+    /// Returns the advertised address for a bootstrap server that is given by its forwarded port,
+    /// because the broker's certificate and Kerberos principal have that name.
+    pub(crate) fn advertised(&self, server: Address) -> Address {
+        let found = self.0.iter().find(|(_, (host, port))| host.eq_ignore_ascii_case(&server.0) && *port == server.1);
+        found.map_or(server, |(advertised, _)| advertised.clone())
+    }
+}

@@ -1,0 +1,107 @@
+//! Detects a cluster that answers at its bootstrap address but advertises addresses that the client
+//! cannot reach, as behind a port mapping.
+//!
+//! Invariant: once an advertised address has worked without a mapping, a broker that fails counts as
+//! down, and nothing is diagnosed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The most addresses that are remembered, because brokers may get a new one at each restart.
+const MAX_ADDRESSES: usize = 1000;
+
+/// Advertised addresses that the client cannot reach although the cluster is up.
+#[derive(Clone, Debug)]
+pub struct UnreachableListeners {
+    /// The actual address of the bootstrap server that answers.
+    pub bootstrap: String,
+    /// One of the addresses.
+    pub advertised: String,
+    /// Why connecting to it failed.
+    pub reason: String,
+    /// The number of brokers in the cluster.
+    pub brokers: usize,
+}
+
+/// The outcomes of one client's attempts to connect. All addresses are `host:port`.
+#[derive(Default)]
+pub struct Reachability(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    bootstrap: Option<String>,
+    reached: BTreeSet<String>,
+    failed: BTreeMap<String, String>,
+    brokers: Brokers,
+    is_reported: bool,
+}
+
+/// The brokers in the metadata at the time of a failure.
+#[derive(Default)]
+pub(crate) struct Brokers {
+    /// The advertised addresses without a mapping.
+    pub(crate) unmapped: BTreeSet<String>,
+    pub(crate) mapped: usize,
+    pub(crate) total: usize,
+}
+
+impl Reachability {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn bootstrap_answered(&self, server: String) {
+        self.state().bootstrap = Some(server);
+    }
+
+    /// Records that the whole cluster is down, which explains all failures so far.
+    pub(crate) fn bootstrap_failed(&self) {
+        let mut state = self.state();
+        state.bootstrap = None;
+        state.failed.clear();
+    }
+
+    pub(crate) fn reached(&self, server: &str) {
+        let mut state = self.state();
+        state.failed.remove(server);
+        if state.reached.len() < MAX_ADDRESSES {
+            state.reached.insert(server.to_owned());
+        }
+    }
+
+    pub(crate) fn failed(&self, server: String, reason: String, brokers: Brokers) {
+        let mut state = self.state();
+        state.failed.entry(server).or_insert(reason);
+        state.failed.retain(|server, _| brokers.unmapped.contains(server));
+        state.brokers = brokers;
+    }
+
+    /// Returns whether the client has ever been connected to this address.
+    pub fn has_reached(&self, server: &str) -> bool {
+        let state = self.state();
+        state.reached.contains(server) || state.bootstrap.as_deref() == Some(server)
+    }
+
+    /// Returns the problem if an outage cannot explain the failures.
+    pub fn diagnosis(&self) -> Option<UnreachableListeners> {
+        let state = self.state();
+        let bootstrap = state.bootstrap.clone()?;
+        let (advertised, reason) = state.failed.first_key_value()?;
+        let Brokers { unmapped, mapped, total } = &state.brokers;
+        let has_worked = unmapped.contains(&bootstrap) || !unmapped.is_disjoint(&state.reached);
+        // The broker that answers is up, so its own address is among the failures if all have failed.
+        let have_all_failed = state.failed.len() == unmapped.len() && state.reached.is_empty();
+        let lacks_mapping = *mapped > 0;
+        (!has_worked && (have_all_failed || lacks_mapping)).then(|| UnreachableListeners {
+            bootstrap,
+            advertised: advertised.clone(),
+            reason: reason.clone(),
+            brokers: *total,
+        })
+    }
+
+    /// As [`Reachability::diagnosis`], but only once.
+    pub fn unreported_diagnosis(&self) -> Option<UnreachableListeners> {
+        self.diagnosis().filter(|_| !std::mem::replace(&mut self.state().is_reported, true))
+    }
+}
