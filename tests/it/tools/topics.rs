@@ -1,6 +1,7 @@
 //! `kafka-topics` against a broker.
 
 use test_support::broker::Broker;
+use test_support::cluster::Cluster;
 
 use super::terminal::on_terminal;
 use super::{at, done, produce, refused, session};
@@ -216,11 +217,22 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
         }
     };
     shows(&[r"=129600000 \(1d 12h\)", r"\(64 MiB\)", r" 0 +3 +\d+ B +\w+ ago +ok", r"up to 3 records, \d+ B, last write"]).await;
+    shows(&[r"Consumer groups:\n  billing: .*lag 2"]).await;
     // The first ACL on the cluster denies its log directories to everybody else.
     done(at(&broker, "ottla acls allow admin all cluster")).await;
     shows(&[r" 0 +3 +- +\w+ ago +ok", "up to 3 records, last write"]).await;
     (0..50).for_each(|index| _ = broker.connect().create_topic(&format!("t{index}"), 1));
     shows(&["ISR  STATE", "describe at most 50 topics"]).await;
+}
+
+#[tokio::test]
+async fn describe_shows_no_total_while_a_partition_is_offline() {
+    let mut cluster = Cluster::start();
+    let broker = cluster.take(1);
+    done(at(&broker, "ottla topics create t --replica-assignment 1,3")).await;
+    cluster.take(3).terminate();
+    let shown = on_terminal(at(&broker, "ottla topics describe t --color never").command, 200, "").await;
+    assert!(regex::Regex::new(r" 0 +0 +0 B .*\n.* - +- +- +- .*\nTotal: unknown\n").expect("a pattern").is_match(&shown), "{shown}");
 }
 
 #[tokio::test]

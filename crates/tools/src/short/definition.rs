@@ -132,7 +132,7 @@ impl Short {
             .override_usage(format!("{} [OPTIONS]", self.usage()))
             .args(operands)
             .args(flags)
-            .after_help(format!("Examples, each followed by the equivalent Kafka command:{}", self.examples_in_both_forms()))
+            .after_help(self.examples_in_both_forms())
     }
 
     fn examples_in_both_forms(&self) -> String {
@@ -142,7 +142,9 @@ impl Short {
             }
             format!("\n  ottla {} {short}\n  {} --bootstrap-server localhost:9092 {long}", self.name(), self.tool.name)
         };
-        self.examples.iter().map(pair).collect()
+        let has_pairs = self.examples.iter().any(|(_, long)| !long.is_empty());
+        let heading = if has_pairs { "Examples, each followed by the equivalent Kafka command:" } else { "Examples:" };
+        heading.to_owned() + &self.examples.iter().map(pair).collect::<String>()
     }
 }
 

@@ -15,7 +15,7 @@ use crate::client::admin::{Admin, IsolationLevel, OffsetSpec, TopicDescription};
 use crate::common::clock::{Clock, SystemClock};
 use crate::counts::counted_with_commas;
 use crate::output::{Column, TableCell, number, or_missing, printable};
-use crate::tiered;
+use crate::{group_status, tiered};
 
 /// A longer listing has no statistics, because brokers read from disk for each partition.
 pub(super) const MAX_TOPICS: usize = 50;
@@ -52,11 +52,13 @@ pub(super) async fn fetch(admin: &Admin, topics: &[TopicDescription]) -> BTreeMa
         let results = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
         results.into_iter().filter_map(|(partition, result)| Some((partition, result.ok()?))).collect_map()
     };
-    let (firsts, ends, newest, sizes) = tokio::join!(
+    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let (firsts, ends, newest, sizes, groups) = tokio::join!(
         list(OffsetSpec::Earliest),
         list(OffsetSpec::Latest),
         list(OffsetSpec::MaxTimestamp),
         tiered::partition_sizes(admin, &online),
+        group_status::of_topics(admin, &names),
     );
     let now_ms = SystemClock::new().now_ms();
     let of_partition = |partition: TopicPartition| {
@@ -67,7 +69,10 @@ pub(super) async fn fetch(admin: &Admin, topics: &[TopicDescription]) -> BTreeMa
     };
     let of_topic = |topic: &TopicDescription| {
         let partitions = topic.partitions.iter().map(|it| of_partition(TopicPartition::new(&topic.name, it.partition))).collect_map();
-        let groups = None;
+        let groups = groups
+            .as_ref()
+            .ok()
+            .map(|groups| groups.iter().filter_map(|group| Some((group.name.clone(), group.for_topic(&topic.name)?.summary()))).collect());
         (topic.name.clone(), TopicStats { partitions, groups })
     };
     topics.iter().map(of_topic).collect_map()
@@ -109,7 +114,7 @@ impl TopicStats {
         totals.extend(newest.map(|ms| format!("last write {}", age(ms))));
         let groups = match self.groups.as_deref() {
             None => format!(" unknown; run 'ottla lag -t {topic}'"),
-            Some([]) => " none".to_owned(),
+            Some([]) => " none found".to_owned(),
             Some(groups) => {
                 let lines = groups.iter().take(MAX_GROUPS).map(|(name, status)| format!("\n  {}: {}", printable(name), printable(status)));
                 let more = groups.len().saturating_sub(MAX_GROUPS);
