@@ -91,6 +91,16 @@ groups:
         annotations:
           summary: "Followers of {{ $labels.instance }} fall out of sync again and again."
           description: Look for a slow disk or network at the followers.
+      - alert: KafkaRecordsRejected
+        # A series begins with its first error, which increase() would miss.
+        expr: >-
+          kafka_network_requestmetrics_errors_total{request="Produce",
+          error=~"INVALID_(RECORD|TIMESTAMP|TOPIC_EXCEPTION|REQUIRED_ACKS)|CORRUPT_MESSAGE|.*_TOO_LARGE|UNSUPPORTED_.*|.*_AUTHORIZATION_FAILED"} > 0
+          unless kafka_network_requestmetrics_errors_total == kafka_network_requestmetrics_errors_total offset 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} rejects records with {{ $labels.error }}, so a producer may be losing data."
+          description: Search its log for "rejected records", which names the topic, the client and the reason.
       - alert: KafkaLateTransaction
         expr: kafka_server_replicamanager_partitionswithlatetransactionscount > 0
         for: 5m

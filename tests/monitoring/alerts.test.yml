@@ -4,6 +4,19 @@ rule_files: [../../packaging/monitoring/alerts.yml]
 tests:
   - interval: 1m
     input_series:
+      - {series: 'kafka_network_requestmetrics_errors_total{job="k",instance="a",request="Produce",error="INVALID_RECORD"}', values: _x25 1x35}
+      - {series: 'kafka_network_requestmetrics_errors_total{job="quiet",instance="b",request="Produce",error="INVALID_RECORD"}', values: 5x60}
+      - {series: 'kafka_network_requestmetrics_errors_total{job="quiet",instance="b",request="Produce",error="NOT_LEADER_OR_FOLLOWER"}', values: 0+1x60}
+    alert_rule_test:
+      - alertname: KafkaRecordsRejected
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a", request: Produce, error: INVALID_RECORD}
+            exp_annotations:
+              summary: a rejects records with INVALID_RECORD, so a producer may be losing data.
+              description: Search its log for "rejected records", which names the topic, the client and the reason.
+  - interval: 1m
+    input_series:
       - {series: 'up{job="k",instance="a"}', values: 0x60}
       - {series: 'up{job="quiet",instance="b"}', values: 1x60}
       - {series: 'kafka_server_raftmetrics_current_epoch{job="k",instance="a"}', values: 1x3}

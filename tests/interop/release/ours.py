@@ -10,7 +10,7 @@ import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from harness import ROOT, Broker, Suite, Worker, sh
+from harness import ROOT, Broker, Suite, Worker, sh, wait_for
 
 Facts = Iterator[tuple[str, str]]
 #: The value for a config that ottla knows, but for which it declares no type and no default.
@@ -91,6 +91,10 @@ def start_node(suite: Suite) -> Broker:
 def apis(node: Broker) -> Facts:
     requests = re.findall(r"request (\w+)Request key=(\d+)", source("wire/src/protocol/definitions/*.def"))
     names = {int(key): name for name, key in requests}
+    # A broker announces the telemetry APIs only while a subscription exists.
+    ottla, server = node.suite.tool("ottla"), ("--bootstrap-server", node.bootstrap)
+    sh(ottla, "client-metrics", *server, "--alter", "--name", "all", "--metrics", "*")
+    wait_for(lambda: "PushTelemetry(72): 0" in sh(ottla, "broker-api-versions", *server), "the telemetry APIs")
     for listener, port in (("broker", node.port), ("controller", node.port + 1)):
         with socket.create_connection(("localhost", port), 120) as connection, connection.makefile("rb") as answer:
             # ApiVersions 0, without a client id.

@@ -44,8 +44,9 @@ fn api_versions_is_the_table_of_served_apis() {
         let announced: BTreeSet<_> = response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
         // Produce is announced from version 0 on for the sake of old librdkafka.
         let first = |api: &dispatch::ServedApi| if api.api == Api::Produce { 0 } else { api.min };
-        let served: BTreeSet<_> =
-            dispatch::SERVED.iter().filter(|api| api.is_on_brokers()).map(|api| (api.api.code(), first(api), api.max)).collect();
+        let needs_subscription = [Api::GetTelemetrySubscriptions, Api::PushTelemetry];
+        let is_announced = |api: &&dispatch::ServedApi| api.is_on_brokers() && !needs_subscription.contains(&api.api);
+        let served: BTreeSet<_> = dispatch::SERVED.iter().filter(is_announced).map(|api| (api.api.code(), first(api), api.max)).collect();
         assert_eq!(announced, served);
         if version >= 3 {
             assert!(response.finalized_features.iter().any(|feature| feature.name == "metadata.version"));

@@ -285,3 +285,16 @@ fn clients_are_asked_for_their_metrics_and_may_send_them() {
     let wrong = PushTelemetryRequest { subscription_id: asked.subscription_id ^ 1, terminating: true, ..request };
     assert_eq!(code(connection.call(&wrong, 0).error_code), ErrorCode::UnknownSubscriptionId);
 }
+
+#[test]
+fn the_telemetry_apis_are_announced_while_a_subscription_exists() {
+    let broker = Broker::start();
+    let mut connection = broker.connect();
+    for (metrics, expected) in [(Some("*"), 2), (None, 0)] {
+        assert_eq!(alter(&mut connection, (CLIENT_METRICS, "s"), "metrics", metrics).0, ErrorCode::None);
+        wait_until(format!("{expected} telemetry APIs"), || {
+            connection.call(&ApiVersionsRequest::default(), 0).api_keys.iter().filter(|api| matches!(api.api_key, 71 | 72)).count()
+                == expected
+        });
+    }
+}

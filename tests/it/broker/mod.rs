@@ -18,6 +18,7 @@ mod missing_disk;
 mod quotas;
 mod record_limit;
 mod refusals;
+mod rejected_records;
 mod restart;
 mod schema_validation;
 mod settings;

@@ -11,6 +11,7 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use ottla_log::internal::damage::report::DamageReport;
 use ottla_remote::report::BackupReport;
@@ -39,6 +40,7 @@ use super::net::complaints::Complaints;
 use super::net::request_memory::RequestMemory;
 use super::quorum::ControllerHandle;
 use super::quota::Quotas;
+use super::rejected_records::RejectedRecords;
 use super::remote_reads::RemoteReads;
 use super::request_context::{ListenerKind, RequestContext};
 use super::schema_validation::SchemaValidation;
@@ -74,6 +76,9 @@ pub(crate) struct Node {
     pub(crate) request_memory: Option<RequestMemory>,
     /// Decides which warnings about malformed requests the log gets.
     pub(crate) complaints: Complaints,
+    pub(crate) rejected_records: RejectedRecords,
+    /// Whether the cluster has a subscription to client metrics. [`Telemetry`] keeps it current.
+    pub(crate) has_telemetry_subscriptions: Arc<AtomicBool>,
     pub(crate) metrics: Metrics,
     /// Becomes true when the node stops serving.
     pub(crate) shutdown: watch::Sender<bool>,

@@ -66,6 +66,7 @@ mod node;
 pub mod quorum;
 mod quorum_parts;
 mod quota;
+mod rejected_records;
 mod remote_reads;
 mod reply;
 pub mod request_context;

@@ -10,6 +10,11 @@
 //! answers REBOOTSTRAP_REQUIRED; controllers do not check (KIP-1242).
 //!
 //! Differs: Kafka checks these ids only after a SASL login. This broker also does so before.
+//!
+//! Differs: Kafka announces the telemetry APIs if it has a plugin for them. This broker does while a
+//! subscription exists, and serves them always, for clients that connected earlier.
+
+use std::sync::atomic::Ordering;
 
 use crate::broker::context::Node;
 use crate::broker::controller_link::envelope::is_forwardable;
@@ -42,8 +47,12 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ApiVersio
     if kraft_version > 0 {
         finalized.push((features::KRAFT_VERSION, kraft_version));
     }
+    let mut apis = announced(ctx.served_apis);
+    if !node.has_telemetry_subscriptions.load(Ordering::Relaxed) {
+        apis.retain(|api| ![Api::GetTelemetrySubscriptions.code(), Api::PushTelemetry.code()].contains(&api.api_key));
+    }
     ApiVersionsResponse {
-        api_keys: announced(ctx.served_apis).into_iter().filter_map(|api| as_forwarded(node, ctx, api)).collect(),
+        api_keys: apis.into_iter().filter_map(|api| as_forwarded(node, ctx, api)).collect(),
         supported_features: supported(&image, node.node_id(), ctx.api_version),
         finalized_features_epoch: image.provenance.offset,
         finalized_features: finalized

@@ -28,7 +28,7 @@ use crate::broker::coordinators::transaction_verification::{self, TransactionSup
 use crate::broker::leader_endpoints;
 use crate::broker::reply::Answer;
 use crate::broker::request_context::RequestContext;
-use crate::broker::schema_validation::topic::{Produced, Rejection};
+use crate::broker::schema_validation::topic::{Produced, Rejection, TRY_AGAIN};
 use crate::common::topic_name;
 use crate::common::topic_partition::TopicPartition;
 use crate::common::uuid::Uuid;
@@ -61,23 +61,28 @@ struct Refusal {
     record_errors: Vec<RecordError>,
     /// -1 if Kafka does not look it up for this error.
     log_start_offset: i64,
+    /// The cause for the broker's log, if the response does not carry it.
+    cause: Option<String>,
+    /// Whether the log does not need it, because it is routine or was logged elsewhere.
+    is_silent: bool,
 }
 
 impl From<ErrorCode> for Refusal {
     fn from(code: ErrorCode) -> Refusal {
-        Refusal { code, message: None, record_errors: Vec::new(), log_start_offset: -1 }
+        Refusal { code, message: None, record_errors: Vec::new(), log_start_offset: -1, cause: None, is_silent: false }
     }
 }
 
 impl From<PartitionAppendError> for Refusal {
     fn from(error: PartitionAppendError) -> Refusal {
         let code = error.error_code();
+        let cause = matches!(error, PartitionAppendError::Log(_)).then(|| error.to_string());
         match error {
             PartitionAppendError::Log(
                 AppendError::InvalidRecord { message, record_errors } | AppendError::InvalidTimestamp { message, record_errors },
                 // Kafka sends the text only if it also names records at fault.
-            ) => Refusal { message: (!record_errors.is_empty()).then_some(message), record_errors, ..code.into() },
-            _ => code.into(),
+            ) => Refusal { message: (!record_errors.is_empty()).then_some(message), record_errors, cause, ..code.into() },
+            _ => Refusal { cause, ..code.into() },
         }
     }
 }
@@ -91,7 +96,16 @@ impl Refusal {
     fn of_schemas(partition: &Partition, rejection: Rejection) -> Refusal {
         match rejection {
             Rejection::Records(error) => Refusal::of_append(partition, PartitionAppendError::Log(error)),
-            Rejection::Batch(code, message) => Refusal { message, ..code.into() },
+            // Schema validation logs why it asks for a retry.
+            Rejection::Batch(code, message) => Refusal { message, is_silent: code == TRY_AGAIN, ..code.into() },
+        }
+    }
+
+    fn log(&self, broker: &Broker, ctx: &RequestContext, topic: &str, partition: i32) {
+        if !self.is_silent {
+            let of_record = self.record_errors.first().map(|error| error.message.as_str());
+            let reason = of_record.or(self.cause.as_deref()).or(self.message.as_deref()).unwrap_or(self.code.message());
+            broker.rejected_records.log(broker.clock.monotonic_ms(), ctx, (topic, partition), self.code, reason);
         }
     }
 }
@@ -111,7 +125,15 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     let acks = request.acks;
     let transaction = match Transaction::of(broker, ctx, &image, &request).await {
         Ok(transaction) => transaction,
-        Err(error) => return refuse_all(request, error),
+        Err(error) => {
+            for topic in &request.topic_data {
+                let name = image.topics.topic_by_id(topic.topic_id).map_or(topic.name.as_str(), |found| found.name.as_str());
+                if let Some(data) = topic.partition_data.first() {
+                    Refusal::from(error).log(broker, ctx, name, data.index);
+                }
+            }
+            return refuse_all(request, error);
+        }
     };
     let shared = Shared { broker, ctx, image: &image, acks, transaction };
     let mut pending = Vec::new();
@@ -228,7 +250,7 @@ impl Transaction {
             let unverified = |code: ErrorCode| {
                 let message =
                     format!("Unable to verify the partition has been added to the transaction. Underlying error: {}", error.name());
-                Refusal { message: Some(message), ..code.into() }
+                Refusal { message: Some(message), is_silent: true, ..code.into() }
             };
             match error {
                 ErrorCode::InvalidTxnState => {
@@ -301,6 +323,9 @@ async fn append_topic(shared: &Shared<'_>, topic: TopicProduceData, topic_at: us
         };
         if let Some(counters) = &counters {
             counters.produced(bytes, appended.as_ref().ok().map(|appended| appended.records));
+        }
+        if let Err(refusal) = &appended {
+            refusal.log(broker, ctx, &response.name, index);
         }
         response.partition_responses.push(match appended {
             Ok(Appended { response: appended, wait_for, .. }) => {
@@ -413,13 +438,13 @@ fn tells_log_start(error: &PartitionAppendError) -> bool {
 
 /// Returns the one batch of magic 2 that a produce request may have for a partition.
 fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, Refusal> {
-    let invalid = || Err(ErrorCode::InvalidRecord.into());
+    let invalid = |cause: &str| Err(Refusal { cause: Some(cause.to_owned()), ..ErrorCode::InvalidRecord.into() });
     let corrupt = |message| Err(Refusal { message: Some(message), ..ErrorCode::CorruptMessage.into() });
     let mut batches = Batches::new(records);
     let batch = match batches.next() {
         // Like Kafka, this broker treats an incomplete batch as if it were absent.
-        None | Some(Err(BatchError::Truncated { .. })) => return invalid(),
-        Some(Err(BatchError::OldMagic { .. })) => return invalid(),
+        None | Some(Err(BatchError::Truncated { .. })) => return invalid("The request has no complete record batch."),
+        Some(Err(BatchError::OldMagic { .. })) => return invalid("Message formats before version 2 are not supported."),
         Some(Err(BatchError::InvalidMagic { magic, .. })) => return corrupt(format!("Invalid magic found in record: {magic}")),
         Some(Err(BatchError::InvalidLength { length, .. })) if length < 14 => {
             return corrupt(format!("Record size {length} is less than the minimum record overhead (14)"));
@@ -431,7 +456,7 @@ fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, Refusal> {
         return Err(ErrorCode::UnsupportedCompressionType.into());
     }
     if batches.next().is_some_and(|next| !matches!(next, Err(BatchError::Truncated { .. }))) {
-        return invalid();
+        return invalid("The request has more than one record batch for the partition.");
     }
     Ok(batch)
 }

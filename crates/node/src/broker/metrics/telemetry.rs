@@ -15,7 +15,7 @@
 //! always served, and the metrics are always counted.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ottla_wire::internal::java::regex::Regex;
@@ -202,6 +202,7 @@ pub(crate) struct Telemetry {
     random: Mutex<Random>,
     state: Mutex<State>,
     counters: TelemetryCounters,
+    has_subscriptions: Arc<AtomicBool>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -209,8 +210,15 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Telemetry {
-    pub(crate) fn new(max_bytes: i64, clock: Arc<dyn Clock>, random: Random) -> Telemetry {
-        Telemetry { clock, max_bytes, random: Mutex::new(random), state: Mutex::default(), counters: TelemetryCounters::default() }
+    pub(crate) fn new(max_bytes: i64, clock: Arc<dyn Clock>, random: Random, has_subscriptions: Arc<AtomicBool>) -> Telemetry {
+        Telemetry {
+            clock,
+            max_bytes,
+            random: Mutex::new(random),
+            state: Mutex::default(),
+            counters: TelemetryCounters::default(),
+            has_subscriptions,
+        }
     }
 
     /// Returns the counters of what clients have pushed.
@@ -362,6 +370,7 @@ impl Publisher for Telemetry {
         let mut state = lock(&self.state);
         state.subscriptions = subscriptions;
         state.version += 1;
+        self.has_subscriptions.store(!state.subscriptions.is_empty(), Ordering::Relaxed);
     }
 }
 
@@ -410,7 +419,7 @@ mod tests {
     impl Node {
         fn new() -> Node {
             let clock = Arc::new(ManualClock::new(1000));
-            let telemetry = Telemetry::new(100, Arc::clone(&clock) as _, Random::new(7));
+            let telemetry = Telemetry::new(100, Arc::clone(&clock) as _, Random::new(7), Arc::default());
             Node { clock, telemetry, image: Arc::default() }
         }
 

@@ -125,7 +125,8 @@ impl BrokerParts {
             Arc::clone(&producer_ids),
             Arc::clone(&inter_broker),
         ));
-        let telemetry = Arc::new(Telemetry::new(config.long("telemetry.max.bytes"), Arc::clone(clock), Random::new(random.next_u64())));
+        let (max_bytes, has_subscriptions) = (config.long("telemetry.max.bytes"), Arc::clone(&node.has_telemetry_subscriptions));
+        let telemetry = Arc::new(Telemetry::new(max_bytes, Arc::clone(clock), Random::new(random.next_u64()), has_subscriptions));
         let share_coordinator = ShareCoordinator::new(&config, Arc::clone(clock), Arc::clone(&replicas));
         let share_persister = SharePersister::new(Arc::clone(&share_coordinator), Arc::clone(&inter_broker));
         let remote_reads = tier.clone().map(|tier| RemoteReads::new(tier, Arc::clone(dynamic_config), Arc::clone(clock)));

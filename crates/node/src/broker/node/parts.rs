@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use tokio::sync::watch;
@@ -40,6 +41,7 @@ pub(super) struct NodeParts {
     quotas: Arc<Quotas>,
     elections: Arc<Elections>,
     metadata: Arc<MetadataCache>,
+    pub(super) has_telemetry_subscriptions: Arc<AtomicBool>,
 }
 
 impl NodeParts {
@@ -51,6 +53,7 @@ impl NodeParts {
             quotas: Arc::new(Quotas::new(dynamic_config.static_config(), Arc::clone(&clock))),
             elections: Arc::new(Elections::new(dynamic_config.static_config().node_id)),
             metadata: Arc::new(MetadataCache::new()),
+            has_telemetry_subscriptions: Arc::default(),
             dynamic_config,
             clock,
         }
@@ -109,7 +112,7 @@ impl NodeParts {
         broker: Option<BrokerOptions>,
         publishers: Vec<Arc<dyn Publisher>>,
     ) -> Result<Arc<Node>, QuorumError> {
-        let NodeParts { dynamic_config, authentication, clock, quotas, elections, metadata } = self;
+        let NodeParts { dynamic_config, authentication, clock, quotas, elections, metadata, has_telemetry_subscriptions } = self;
         // The configs come first, because all other parts use them. The cache comes last, so that a
         // client that sees a topic in the metadata can produce to it.
         let mut all: Vec<Arc<dyn Publisher>> = vec![Arc::clone(&dynamic_config) as _, Arc::clone(&quotas) as _];
@@ -128,6 +131,8 @@ impl NodeParts {
             balancer_desk: Default::default(),
             balancer_status: Default::default(),
             complaints: Complaints::default(),
+            rejected_records: Default::default(),
+            has_telemetry_subscriptions,
             request_memory: RequestMemory::of(dynamic_config.static_config()),
             dynamic_config,
             authentication,

@@ -31,7 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const LONG_CHECK: Duration = Duration::from_millis(1);
 /// What a producer gets if the registry cannot be asked. All clients retry after it without fetching
 /// the metadata, and know that nothing was written.
-const TRY_AGAIN: ErrorCode = ErrorCode::NotEnoughReplicas;
+pub(crate) const TRY_AGAIN: ErrorCode = ErrorCode::NotEnoughReplicas;
 
 /// Why a batch may not be appended.
 pub(crate) enum Rejection {
