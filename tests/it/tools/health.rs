@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 
+use ottla::protocol::api_key::Api;
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
 use ottla::protocol::error_code::ErrorCode;
@@ -12,6 +13,7 @@ use test_support::records::batch_of;
 
 use super::done;
 use crate::broker::transactions::Producer;
+use crate::client::proxy::{Mood, Proxy};
 
 async fn health(options: &str) -> String {
     call(&format!("ottla health {options}")).transcript().await
@@ -87,4 +89,21 @@ async fn a_silent_address_is_a_problem_and_mistakes_are_refused() {
     }
     let unnamed = call("ottla health --wait").variable("KAFKA_BOOTSTRAP_SERVERS", "").transcript().await;
     assert_has(&unnamed, &["KAFKA_BOOTSTRAP_SERVERS is empty", "exit code"]);
+}
+
+// The blocking connection goes through the proxy, which needs a thread of its own.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn producers_are_listed_only_where_a_transaction_is_open() {
+    let (proxy, broker) = Proxy::with_broker(&[]).await;
+    proxy.turn(Mood::Record);
+    let requests = async || {
+        assert_has(&health(&format!("-b {} --wait 30s", proxy.address)).await, &["none hangs"]);
+        proxy.take_requests().iter().filter(|request| request.api_key == Api::DescribeProducers.code()).count()
+    };
+    let mut connection = broker.connect();
+    connection.create_topic("t", 2);
+    connection.produce("t", 0, test_support::records::batch(&["plain"]), -1);
+    assert_eq!(requests().await, 0);
+    assert_eq!(Producer::new(&mut connection, "x", true).send("t", 0, "open"), ErrorCode::None);
+    assert_ne!(requests().await, 0);
 }

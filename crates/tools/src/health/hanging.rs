@@ -1,6 +1,7 @@
 //! Finds the transactions that are open in a partition although no coordinator will end them. The
 //! rule is that of `kafka-transactions find-hanging` (KIP-664), but all leaders are asked at once,
-//! and one that fails does not end the search.
+//! and one that fails does not end the search. Only partitions with an open transaction are asked for
+//! their producers, because a partition remembers every producer of the last day.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +10,14 @@ use tokio::task::JoinSet;
 
 use super::facts::{Broker, Facts, Gap, Known};
 use super::request::{BATCH, UNUSED_NAME, accepted, ask};
+use crate::client::admin::IsolationLevel;
 use crate::client::conn::Connection;
 use crate::common::topic_name::TRANSACTION_STATE;
 use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::protocol::error_code::ErrorCode;
 use crate::protocol::messages::describe_producers_request::TopicRequest;
-use crate::protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest};
+use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use crate::protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListOffsetsRequest, ListTransactionsRequest};
 
 /// The default of `transaction.max.timeout.ms`. A producer may still end a younger transaction.
 pub(crate) const OLD_AFTER_MS: i64 = 15 * 60_000;
@@ -78,7 +81,13 @@ async fn old_transactions(
 
 async fn ask_leader(connection: Connection, leader: i32, requests: Vec<DescribeProducersRequest>, now_ms: i64) -> (Vec<Open>, Option<Gap>) {
     let (mut found, mut gap) = (Vec::new(), None);
-    for request in requests {
+    for mut request in requests {
+        if let Err(gap) = retain_unstable(&connection, &mut request.topics).await {
+            return (found, Some(gap));
+        }
+        if request.topics.is_empty() {
+            continue;
+        }
         let response = match ask(&connection, &request).await {
             Ok(response) => response,
             Err(gap) => return (found, Some(gap)),
@@ -97,6 +106,42 @@ async fn ask_leader(connection: Connection, leader: i32, requests: Vec<DescribeP
         }
     }
     (found, gap)
+}
+
+/// Removes the partitions whose last stable offset has reached their end. Those with an error stay.
+async fn retain_unstable(connection: &Connection, topics: &mut Vec<TopicRequest>) -> Known<()> {
+    // In this order, records that arrive between the requests do not look like a transaction.
+    let ends = latest_offsets(connection, topics, IsolationLevel::ReadUncommitted).await?;
+    let stable = latest_offsets(connection, topics, IsolationLevel::ReadCommitted).await?;
+    topics.retain_mut(|topic| {
+        topic.partition_indexes.retain(|index| {
+            let partition = TopicPartition::new(topic.name.clone(), *index);
+            stable.get(&partition).zip(ends.get(&partition)).is_none_or(|(stable, end)| stable < end)
+        });
+        !topic.partition_indexes.is_empty()
+    });
+    Ok(())
+}
+
+async fn latest_offsets(
+    connection: &Connection,
+    topics: &[TopicRequest],
+    isolation: IsolationLevel,
+) -> Known<BTreeMap<TopicPartition, i64>> {
+    const LATEST: i64 = -1;
+    let mut request = ListOffsetsRequest { replica_id: -1, isolation_level: isolation as i8, ..Default::default() };
+    for topic in topics {
+        let latest = |index: &i32| ListOffsetsPartition { partition_index: *index, timestamp: LATEST, ..Default::default() };
+        let partitions = topic.partition_indexes.iter().map(latest).collect();
+        request.topics.push(ListOffsetsTopic { name: topic.name.clone(), partitions, ..Default::default() });
+    }
+    let mut offsets = BTreeMap::new();
+    for topic in ask(connection, &request).await?.topics {
+        for partition in topic.partitions.iter().filter(|it| it.error_code == ErrorCode::None.code()) {
+            offsets.insert(TopicPartition::new(topic.name.clone(), partition.partition_index), partition.offset);
+        }
+    }
+    Ok(offsets)
 }
 
 /// Returns the producers and partitions in which a coordinator will end a suspect's transaction. It
