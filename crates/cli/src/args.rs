@@ -18,6 +18,7 @@
 //! of one letter (`letters`).
 
 mod commands;
+mod connection;
 mod former;
 mod later;
 mod letters;
@@ -39,6 +40,7 @@ use super::secret_text::is_secret;
 use rewrite::{Rewritten, rewrite};
 
 pub use commands::{Commands, ToolCommand};
+pub use connection::called_through_ottla;
 pub use misplaced::as_option;
 pub use rewrite::meant;
 
@@ -80,6 +82,9 @@ pub fn command(name: &'static str, about: &'static str) -> Command {
 
 /// Adds the flags that every tool has. They come last in the help.
 pub fn with_general_args(mut command: Command) -> Command {
+    if command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list")) {
+        command = command.arg(connection::connect_to());
+    }
     // A tool that takes the address of a broker or a registry also takes the name of a profile.
     let connects =
         command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list" | "schema-registry"));
@@ -91,7 +96,7 @@ pub fn with_general_args(mut command: Command) -> Command {
     if !command.get_arguments().any(|arg| arg.get_long().is_some_and(|long| long.starts_with("timeout"))) {
         command = command.arg(match connects {
             true => {
-                wait_limit("Timeout for connecting and for each request. The default is 60000 in most tools").help_heading("Connection")
+                wait_limit("Timeout for connecting and for each request. Takes milliseconds or a duration such as 5s. The default is 60s in most tools").help_heading("Connection")
             }
             false => wait_limit("Ignored, because this command does not wait for a cluster").help_heading("General"),
         });
@@ -134,8 +139,9 @@ pub fn connection_args() -> [Arg; 2] {
         value("bootstrap-server", "HOST:PORT,...", "Brokers to connect to")
             .help_heading("Connection")
             .long_help(
-                "Brokers to connect to. Defaults to the first of: bootstrap.servers in the --command-config file, --profile, \
-                 KAFKA_BOOTSTRAP_SERVERS, the current profile",
+                "Brokers to connect to (also -b). Defaults to the first of: bootstrap.servers in the --command-config file, --profile, \
+                 KAFKA_BOOTSTRAP_SERVERS, the current profile. 'ottla' commands fall back to localhost:9092, and use port 9092 \
+                 for a host without a port",
             )
             .value_hint(ValueHint::Other),
         file("command-config", "Client properties file. Use it for TLS, SASL and timeout settings").help_heading("Connection"),
@@ -221,8 +227,11 @@ impl Options {
     /// Does the same as [`Options::parse`]. The error for an unknown option names the other tools
     /// that have it.
     pub fn parse_among(other_tools: OtherTools, command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
-        let rewritten = rewrite(&command, args, strict, other_tools)?;
-        Options::of_rewritten(command, rewritten, args, strict)
+        let mut rewritten = rewrite(&command, args, strict, other_tools)?;
+        if !strict {
+            connection::expand(&command, &mut rewritten.words);
+        }
+        Options::of_rewritten(command, rewritten, args, strict)?.check_mappings()
     }
 
     /// Returns the options of a tool for those of a short command. `words` are `--name` and
@@ -358,7 +367,8 @@ impl Options {
     /// Returns the value of the flag that [`wait_limit`] defines.
     pub fn wait_limit(&self) -> Result<Option<Duration>, Usage> {
         let Some(text) = self.matches.try_get_many::<String>(WAIT_LIMIT).ok().flatten().and_then(Iterator::last) else { return Ok(None) };
-        let millis: u64 = text.parse().map_err(|_| Usage(format!("--timeout takes milliseconds, as in --timeout 5000, not '{text}'")))?;
+        let millis: u64 =
+            text.parse().map_err(|_| Usage(format!("--timeout takes a duration such as 5s, or milliseconds, not '{text}'")))?;
         Ok(Some(Duration::from_millis(millis)))
     }
 

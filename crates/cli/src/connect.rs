@@ -1,7 +1,7 @@
 //! Builds a client's configuration from flags, files and the environment.
 //!
 //! Precedence: flag, `--command-property`, `--command-config` file, `--profile`, environment,
-//! the profile in use, default (KIP-1147). Only ottla's own commands have a default address
+//! the profile in use, default (KIP-1147). Only the commands of `ottla` have a default address
 //! ([`Session::default_to_local_broker`]).
 
 mod waiting;
@@ -80,7 +80,9 @@ pub fn client_builder(
 
 /// Returns whether the configuration says where to connect, even without `--bootstrap-server`.
 pub fn has_servers(session: &Session, options: &Options) -> bool {
-    if options.has("bootstrap-server") || options.value_if_defined("bootstrap-controller").is_ok_and(|value| value.is_some()) {
+    if !options.values_if_defined("bootstrap-server").is_empty()
+        || options.value_if_defined("bootstrap-controller").is_ok_and(|value| value.is_some())
+    {
         return true;
     }
     if session.compat() {

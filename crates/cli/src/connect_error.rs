@@ -62,7 +62,7 @@ impl ConnectError {
             ConnectError::Config(ConfigError::Missing { key }) if key == "bootstrap.servers" => Failure::new("no broker to connect to")
                 .advise("give --bootstrap-server, KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file"),
             ConnectError::Config(error) if error.key() == "bootstrap.servers" => {
-                failure.advise("addresses are HOST:PORT, as in localhost:9092, with commas between them")
+                failure.advise("expected a comma-separated list of HOST:PORT, such as localhost:9092")
             }
             ConnectError::Config(ConfigError::Invalid { key, value, .. }) if properties::is_quoted(value) => {
                 failure.advise(format!("write {key} without the quotes"))
@@ -102,7 +102,7 @@ fn wrong_listener(error: &ClientError) -> Option<&'static str> {
             Some("a broker listens there: use --bootstrap-server for it")
         }
         ClientError::Request(RequestError::UnsupportedVersion { api: ApiKey::Metadata, .. }) => {
-            Some("does a controller listen there? Brokers have another port, often 9092")
+            Some("this may be a controller; use a broker's port, often 9092")
         }
         _ => None,
     }
@@ -126,7 +126,7 @@ pub fn advice(error: &anyhow::Error) -> Option<&'static str> {
         _ => None,
     })?;
     match failures.authentication() {
-        Some(conn::AuthenticationError::Login(_)) => return Some("are the credentials right? The broker's log has the reason"),
+        Some(conn::AuthenticationError::Login(_)) => return Some("check the credentials; the broker's log has the reason"),
         Some(conn::AuthenticationError::Mechanism(_)) => return Some("set sasl.mechanism in the --command-config file"),
         _ => {}
     }
@@ -134,9 +134,9 @@ pub fn advice(error: &anyhow::Error) -> Option<&'static str> {
     if all(|error| matches!(error, conn::ConnectError::Io(_))) {
         Some("is a broker running there?")
     } else if all(|error| matches!(error, conn::ConnectError::TimedOut(_))) {
-        Some("is the address right, and does a firewall let it through?")
+        Some("check the address and the firewall")
     } else if all(|error| matches!(error, conn::ConnectError::Resolve(_))) {
-        Some("is the name right?")
+        Some("check the host name")
     } else {
         None
     }

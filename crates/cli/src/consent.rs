@@ -52,7 +52,7 @@ impl Consent {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if matches!(*state, State::Unasked | State::Expected) {
             if !self.can_ask {
-                return Err(format!("profile '{profile}' asks before changes; add --yes to go on without a question"));
+                return Err(format!("profile '{profile}' requires confirmation; add --yes to proceed"));
             }
             *state = if answer(profile).unwrap_or(false) { State::Given } else { State::Refused };
         }
@@ -61,7 +61,7 @@ impl Consent {
 }
 
 fn answer(profile: &str) -> io::Result<bool> {
-    write!(io::stderr(), "This changes '{}'. Go on? [y/N] ", inert::line(profile))?;
+    write!(io::stderr(), "This changes '{}'. Continue? [y/N] ", inert::line(profile))?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     Ok(is_yes(&answer))

@@ -27,6 +27,7 @@ pub mod args;
 pub mod session;
 
 // What works without a session.
+pub mod advertised;
 mod client_properties;
 mod connect_error;
 mod consent;

@@ -13,7 +13,7 @@ use crate::client_properties::BOOTSTRAP_PROPERTIES;
 pub(crate) const ADDRESS: &str = "localhost:9092";
 
 /// What to do if nothing listens there.
-pub(crate) const ADVICE: &str = "start a broker here with 'ottla serve', or name a cluster with --bootstrap-server or 'ottla profile'";
+pub(crate) const ADVICE: &str = "start a local broker with 'ottla serve', or select a cluster with --bootstrap-server or 'ottla profile'";
 
 /// Whether a client of this call got the address because nothing named another.
 #[derive(Debug, Default)]

@@ -3,14 +3,17 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
+use super::advertised;
 use super::session::Session;
 use super::terminal::printable;
 use crate::client::Cluster;
+use crate::client::internal::{Reachability, reachability};
 use crate::client::lost_brokers::LostBrokers;
 
 /// A shorter outage, such as a broker's quick restart, is not reported.
@@ -21,11 +24,20 @@ pub struct Notices {
     lost: watch::Receiver<LostBrokers>,
     told: LostBrokers,
     waiting: VecDeque<String>,
+    reachability: Arc<Reachability>,
+    /// The flag that maps this cluster's addresses.
+    flag: &'static str,
 }
 
 impl Notices {
     pub fn of(cluster: &Cluster) -> Notices {
-        Notices { lost: cluster.lost_brokers(), told: LostBrokers::new(), waiting: VecDeque::new() }
+        Notices {
+            lost: cluster.lost_brokers(),
+            told: LostBrokers::new(),
+            waiting: VecDeque::new(),
+            reachability: reachability(cluster),
+            flag: advertised::FLAG,
+        }
     }
 
     /// Waits for the next notice. The future can be dropped without losing a notice.
@@ -42,7 +54,10 @@ impl Notices {
             }
             tokio::time::sleep(GRACE).await;
             let now = self.lost.borrow().clone();
-            self.waiting.extend(notices(&self.told, &now));
+            match self.reachability.unreported_diagnosis() {
+                Some(problem) => self.waiting.push_back(advertised::explain(&problem, self.flag)),
+                None => self.waiting.extend(notices(&self.told, &now, |server| self.reachability.has_reached(server))),
+            }
             self.told = now;
         }
     }
@@ -64,10 +79,20 @@ impl Session {
     /// Prints notices about lost brokers as long as the returned guard lives, unless `--quiet` was
     /// given.
     pub fn tell_of_lost_brokers(&self, cluster: &Cluster) -> Printing {
-        if self.quiet() {
+        self.print_notices(Notices::of, cluster)
+    }
+
+    /// Does the same as [`Session::tell_of_lost_brokers`] for the target cluster of a copy.
+    pub fn tell_of_lost_target_brokers(&self, cluster: &Cluster) -> Printing {
+        self.track_reachability(cluster, advertised::TARGET_FLAG);
+        self.print_notices(|cluster| Notices { flag: advertised::TARGET_FLAG, ..Notices::of(cluster) }, cluster)
+    }
+
+    fn print_notices(&self, notices_of: fn(&Cluster) -> Notices, cluster: &Cluster) -> Printing {
+        if self.has_quiet_flag() {
             return Printing(None);
         }
-        let mut notices = Notices::of(cluster);
+        let mut notices = notices_of(cluster);
         let program = self.program().to_owned();
         // This clears the current line. A progress bar on it is drawn again below the notice.
         let start = if self.terminals.stderr { "\r\x1b[K" } else { "" };
@@ -83,10 +108,11 @@ impl Session {
 }
 
 /// Returns a notice for each change since the last notices.
-fn notices(told: &LostBrokers, now: &LostBrokers) -> Vec<String> {
+fn notices(told: &LostBrokers, now: &LostBrokers, was_reached: impl Fn(&str) -> bool) -> Vec<String> {
     let lost = now.iter().filter(|(server, _)| !told.contains_key(*server));
     let back = told.keys().filter(|server| !now.contains_key(*server));
-    let lost = lost.map(|(server, reason)| format!("lost {server}: {reason}; trying again"));
+    let lost = lost
+        .map(|(server, reason)| format!("{} {server}: {reason}; trying again", if was_reached(server) { "lost" } else { "cannot reach" }));
     lost.chain(back.map(|server| format!("{server} is back"))).collect()
 }
 
@@ -98,8 +124,8 @@ mod tests {
     fn each_outage_is_told_once() {
         let lost = |servers: &[&str]| servers.iter().map(|server| ((*server).to_owned(), "connection refused".to_owned())).collect();
         let (none, a, b): (LostBrokers, LostBrokers, LostBrokers) = (lost(&[]), lost(&["a:1"]), lost(&["b:2"]));
-        assert_eq!(notices(&none, &a), ["lost a:1: connection refused; trying again"]);
-        assert_eq!(notices(&a, &a), &[] as &[String]);
-        assert_eq!(notices(&a, &b), ["lost b:2: connection refused; trying again", "a:1 is back"]);
+        assert_eq!(notices(&none, &a, |_| true), ["lost a:1: connection refused; trying again"]);
+        assert_eq!(notices(&a, &a, |_| true), &[] as &[String]);
+        assert_eq!(notices(&a, &b, |_| false), ["cannot reach b:2: connection refused; trying again", "a:1 is back"]);
     }
 }

@@ -86,7 +86,7 @@ pub(crate) fn names_nothing(session: &Session, options: &Options) -> bool {
     session.local_broker().is_some_and(|local| !local.is_ruled_out())
         && session.asked_profile().is_none()
         && session.variable("KAFKA_BOOTSTRAP_SERVERS").is_none()
-        && FLAGS.iter().chain(&["bootstrap-server"]).all(|flag| options.values_if_defined(flag).is_empty())
+        && FLAGS.iter().chain(&["bootstrap-server", "connect-to"]).all(|flag| options.values_if_defined(flag).is_empty())
         && client_properties(options).is_ok_and(|layers| !layers.iter().flat_map(Properties::keys).any(is_naming))
         && Choice::read(session, None).is_ok_and(|choice| !choice.has_address())
 }

@@ -27,7 +27,7 @@ pub fn from_file(path: &str) -> anyhow::Result<String> {
 
 /// Asks twice for a new password on the terminal. Returns `None` if the user presses Ctrl-C.
 pub fn ask(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
-    if !(session.terminals.stdin && session.terminals.stderr) {
+    if !session.can_prompt() {
         let failure = Failure::new("cannot prompt for a password without a terminal");
         return Err(failure.advise("use --password-file FILE, which may be /dev/stdin").into());
     }

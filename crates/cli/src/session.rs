@@ -5,7 +5,11 @@
 //! progress) goes to standard error. `KAFKA_CLI_COMPAT=4.3` replaces this by exactly the streams
 //! and exit codes of Apache Kafka. Invariant: a terminal obeys nothing that is written to these
 //! streams ([`super::terminal`]), and a warning, an error or a question is one line.
+//!
+//! Under the names of Kafka's scripts, a terminal gets what a pipe gets
+//! ([`Session::enter_script_mode`]).
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::{self, BufRead, BufWriter, IsTerminal, Write};
@@ -23,13 +27,17 @@ use super::format::{Format, wants_color};
 use super::local_broker::{self, LocalBroker};
 use super::progress::{self, Accompanied, Boxed};
 use super::terminal::{Guarded, printable};
-use super::{denied, java_exception, secret_text};
-use crate::client::ClientError;
+use super::{advertised, denied, java_exception, secret_text};
+use crate::client::internal::{Reachability, UnreachableListeners, reachability};
+use crate::client::{ClientError, Cluster};
 use crate::common::{inert, loggers};
 
 /// The time after which the user gets a notice if a cluster does not answer, or a topic does not
 /// exist.
 pub const NOTICE_AFTER: Duration = Duration::from_secs(4);
+
+/// The number of clients whose failures to connect a session can explain.
+const TRACKED_CLIENTS: usize = 8;
 
 /// Which of the standard streams are terminals.
 #[derive(Clone, Copy, Debug, Default)]
@@ -44,7 +52,12 @@ pub struct Session {
     /// It can be passed to a thread that writes.
     pub out: Box<dyn Write + Send>,
     pub err: Box<dyn Write>,
+    /// The streams that a tool treats as terminals. In script mode the output streams are not.
     pub terminals: Terminals,
+    real_terminals: Terminals,
+    is_script: bool,
+    /// Whether changes that otherwise need a confirmation go ahead without one.
+    skips_confirmations: bool,
     environment: BTreeMap<String, String>,
     /// The name under which the user called the tool: `kafka-topics`, or `ottla topics`.
     program: String,
@@ -59,6 +72,12 @@ pub struct Session {
     /// The longest wait for the cluster, if `--timeout` sets it.
     wait_limit: Option<Duration>,
     asked_profile: Option<String>,
+    /// The mappings of `--connect-to`, separated by commas.
+    pub(crate) connect_to: Option<String>,
+    /// Those of `--to-connect-to`.
+    pub(crate) target_connect_to: Option<String>,
+    /// The clients of this call, the newest first, each with the flag that maps its addresses.
+    clients: RefCell<Vec<(Arc<Reachability>, &'static str)>>,
     /// The user's name for the current cluster.
     cluster: Option<String>,
     consent: Arc<Consent>,
@@ -106,6 +125,9 @@ impl Session {
             out,
             err,
             terminals,
+            real_terminals: terminals,
+            is_script: false,
+            skips_confirmations: false,
             environment,
             program,
             usage_exit,
@@ -116,6 +138,9 @@ impl Session {
             yes: false,
             wait_limit: None,
             asked_profile: None,
+            connect_to: None,
+            target_connect_to: None,
+            clients: RefCell::default(),
             cluster: None,
             consent: Arc::new(Consent::new(terminals.stdin && terminals.stderr)),
             local_broker: None,
@@ -128,6 +153,40 @@ impl Session {
     /// Creates a session for tests of arguments. It has no terminal, and its output is discarded.
     pub fn unheard(environment: BTreeMap<String, String>) -> Session {
         Session::new(Box::new(io::sink()), Box::new(io::sink()), Terminals::default(), environment, "tool".to_owned(), Exit::FAILURE)
+    }
+
+    /// Prints on a terminal what a pipe gets, without optional notices and confirmations, because
+    /// `docker exec -it` gives a terminal to a tool whose output a script reads. Without a terminal
+    /// this changes nothing. The guards of profiles still apply, and still ask.
+    ///
+    /// A change that needs a confirmation fails without `--yes`, unless `kafka_never_asks` says that
+    /// Kafka's tool makes the same change without one. Call this before [`Session::choose`].
+    pub fn enter_script_mode(&mut self, kafka_never_asks: bool) {
+        self.is_script = true;
+        self.skips_confirmations = kafka_never_asks && self.can_prompt();
+        self.terminals = Terminals { stdout: false, stderr: false, ..self.terminals };
+        self.color = !self.compat && wants_color(None, false, &self.environment);
+    }
+
+    /// Returns whether a script may be reading standard error mixed into standard output.
+    pub fn is_script_on_terminal(&self) -> bool {
+        self.is_script && self.real_terminals.stdout && self.real_terminals.stderr
+    }
+
+    /// Returns whether a notice that Kafka's tool also prints must have exactly Kafka's text.
+    pub fn prints_kafkas_notices(&self) -> bool {
+        self.compat || (self.is_script_on_terminal() && !self.quiet)
+    }
+
+    /// Returns whether Java would have a `System.console()`, on which Kafka's tools show their
+    /// prompts. Script mode does not change it.
+    pub fn has_console(&self) -> bool {
+        self.real_terminals.stdin && self.real_terminals.stdout
+    }
+
+    /// Returns whether a user could see and answer a prompt, also in script mode.
+    pub(crate) fn can_prompt(&self) -> bool {
+        self.real_terminals.stdin && self.real_terminals.stderr
     }
 
     /// Makes the broker on this machine the cluster of clients for which no flag, file, variable or
@@ -153,6 +212,9 @@ impl Session {
     /// `--profile`).
     pub fn choose(&mut self, options: &Options) {
         let asked = if self.compat && !options.has("output") { None } else { options.last("output") };
+        if self.is_script {
+            self.terminals.stdout = self.real_terminals.stdout && asked == Some("table");
+        }
         self.format = Format::choose(asked, self.terminals.stdout && !self.compat);
         self.color = wants_color(options.last("color"), self.terminals.stdout && !self.compat, &self.environment);
         self.quiet = options.has("quiet");
@@ -161,6 +223,8 @@ impl Session {
             self.consent.give();
         }
         self.asked_profile = options.profile().map(str::to_owned);
+        self.connect_to = options.mappings(advertised::FLAG);
+        self.target_connect_to = options.mappings(advertised::TARGET_FLAG);
         if let Some(local) = &self.local_broker {
             for (_, pair) in options.occurrences(&["command-property", "consumer-property", "producer-property"]) {
                 local.consider(pair.split('=').next().unwrap_or_default());
@@ -233,7 +297,13 @@ impl Session {
         self.color
     }
 
+    /// Returns whether to leave out progress and optional notices.
     pub fn quiet(&self) -> bool {
+        self.quiet || self.is_script_on_terminal()
+    }
+
+    /// Returns whether `--quiet` was given, which also hides the notices that Kafka's tools print.
+    pub fn has_quiet_flag(&self) -> bool {
         self.quiet
     }
 
@@ -266,7 +336,7 @@ impl Session {
     /// Warns once if the arguments contain secrets.
     pub fn warn_of_secrets(&mut self, options: &Options) {
         let warning = options.occurrences(&secret_text::FLAGS).into_iter().find_map(|(flag, value)| secret_text::warning(flag, value));
-        if let Some(warning) = warning.filter(|_| !self.compat && !self.quiet) {
+        if let Some(warning) = warning.filter(|_| !self.compat && !self.quiet()) {
             self.warn(warning);
         }
     }
@@ -274,11 +344,14 @@ impl Session {
     /// Returns a name for a line of Kafka's text. A terminal gets a line break in it as an escape,
     /// so that the name cannot pose as several lines.
     pub fn shown(&self, name: &str) -> String {
-        if self.terminals.stdout { printable(name) } else { name.to_owned() }
+        if self.real_terminals.stdout { printable(name) } else { name.to_owned() }
     }
 
     /// Prints on standard error what a question is about: a heading, and a line for each name.
     pub fn announce(&mut self, heading: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> io::Result<()> {
+        if self.skips_confirmations && self.is_script_on_terminal() {
+            return Ok(());
+        }
         let names: Vec<String> = names.into_iter().map(|name| printable(name.as_ref())).collect();
         writeln!(self.err, "{heading} ({}):", names.len())?;
         names.iter().try_for_each(|name| writeln!(self.err, "  {name}"))
@@ -330,8 +403,9 @@ impl Session {
     /// which Kafka's tools are silent although they do the same, because scripts count the lines.
     pub fn warn_of_config<'a>(&mut self, warnings: impl IntoIterator<Item = &'a String>) {
         const ONLY_ADVICE: [&str; 2] = ["are not known and have no effect", "and other users can read it"];
+        let wants_advice = (!self.compat || self.terminals.stderr) && !self.is_script_on_terminal();
         for warning in warnings {
-            if !self.compat || self.terminals.stderr || !ONLY_ADVICE.iter().any(|words| warning.contains(words)) {
+            if wants_advice || !ONLY_ADVICE.iter().any(|words| warning.contains(words)) {
                 self.warn(warning);
             }
         }
@@ -344,6 +418,27 @@ impl Session {
         let _ = writeln!(self.err, "{}: {message}", self.program);
     }
 
+    /// Prints a warning that Kafka's tool does not have, unless a script would read it as a result.
+    pub fn warn_unless_scripted(&mut self, message: impl std::fmt::Display) {
+        if !self.is_script_on_terminal() {
+            self.warn(message);
+        }
+    }
+
+    /// Lets a later error say that this client could not reach the advertised addresses.
+    pub(crate) fn track_reachability(&self, cluster: &Cluster, flag: &'static str) {
+        let (mut clients, client) = (self.clients.borrow_mut(), reachability(cluster));
+        clients.retain(|(other, _)| !Arc::ptr_eq(other, &client));
+        clients.insert(0, (client, flag));
+        clients.truncate(TRACKED_CLIENTS);
+    }
+
+    /// Returns why a client cannot reach the advertised addresses, unless the user was told already.
+    fn unreported_diagnosis(&mut self) -> Option<(UnreachableListeners, &'static str)> {
+        let affected = self.clients.get_mut().iter().filter(|(client, _)| client.diagnosis().is_some());
+        affected.map(|(client, flag)| Some((client.unreported_diagnosis()?, *flag))).collect::<Option<Vec<_>>>()?.pop()
+    }
+
     /// Prints an error on standard error as one line, and returns the exit code for it. After a
     /// mistake in the arguments it also prints a hint about the help.
     pub fn report(&mut self, error: &anyhow::Error) -> Exit {
@@ -352,7 +447,16 @@ impl Session {
         let mut line = explained.map(|failure| failure.to_string()).or(kafkas).unwrap_or_else(|| super::exit::one_line(error));
         let lacks_broker = error.chain().filter_map(|cause| cause.downcast_ref()).any(|cause| self.lacks_local_broker(cause));
         let advice = if lacks_broker { Some(local_broker::ADVICE) } else { connect_error::advice(error) };
-        if let Some(advice) = advice.filter(|_| !self.compat) {
+        match self.unreported_diagnosis() {
+            // The error about another cluster at that address has the cause already.
+            Some((problem, flag)) if line.contains("set advertised.listeners") => {
+                line = format!("{line}, or {}", advertised::workaround(&problem, flag))
+            }
+            Some((problem, flag)) => self.warn(advertised::explain(&problem, flag)),
+            None => {}
+        }
+        let is_explained = self.clients.get_mut().iter().any(|(client, _)| client.diagnosis().is_some());
+        if let Some(advice) = advice.filter(|_| !self.compat && !is_explained) {
             line = format!("{line}; {advice}");
         }
         let line = self.with_exception(line, error);
@@ -372,7 +476,12 @@ impl Session {
         // Text that was printed before an error must appear before it.
         let flushed = self.out.flush();
         match result.and_then(|exit| Ok(flushed.map(|()| exit)?)) {
-            Ok(exit) => exit,
+            Ok(exit) => {
+                if let Some((problem, flag)) = self.unreported_diagnosis().filter(|_| exit != Exit::SUCCESS) {
+                    self.warn(advertised::explain(&problem, flag));
+                }
+                exit
+            }
             Err(error) if is_broken_pipe(&error) => Exit::SUCCESS,
             Err(error) => self.report(&error),
         }
@@ -382,12 +491,12 @@ impl Session {
     /// case the call fails without `--yes` if the question is `needed`; otherwise it continues, as
     /// scripts for Kafka's tools expect.
     pub fn confirm(&mut self, question: &str, needed: bool) -> anyhow::Result<bool> {
-        if self.yes || self.compat {
+        if self.yes || self.compat || self.skips_confirmations {
             return Ok(true);
         }
         if !(self.terminals.stdin && self.terminals.stderr) {
             if needed {
-                return Err(Failure::new("not done without a confirmation").advise("add --yes to go on without a question").into());
+                return Err(Failure::new("confirmation required").advise("add --yes to proceed").into());
             }
             return Ok(true);
         }
@@ -416,16 +525,15 @@ impl Session {
         Box::pin(async move {
             // The spinner never ends by itself.
             let _ = tokio::time::timeout(NOTICE_AFTER, spinner).await;
-            self.warn(notice);
+            self.warn_unless_scripted(notice);
         })
     }
 
-    /// Prints a notice about something deprecated. It goes to standard output only in the
-    /// compatible mode, as in Kafka's tools.
+    /// Prints a notice about something deprecated. Kafka's tools print it on standard output.
     pub fn deprecated(&mut self, notice: &str) -> io::Result<()> {
-        if self.compat {
+        if self.prints_kafkas_notices() {
             writeln!(self.out, "{notice}")?;
-        } else if !self.quiet {
+        } else if !self.quiet() {
             self.warn(notice);
         }
         Ok(())

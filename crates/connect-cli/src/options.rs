@@ -19,7 +19,7 @@ const ACTIONS: [Action; 16] = [
         name: "status",
         about: "Show the state of connectors and tasks",
         operands: "[CONNECTOR...]",
-        flags: &["bootstrap-server", "command-config"],
+        flags: &["bootstrap-server", "command-config", "connect-to"],
     },
     Action { name: "show", about: "Show a connector's config", operands: "CONNECTOR", flags: &[] },
     Action { name: "plugins", about: "List plugins, or show a plugin's settings", operands: "[CLASS]", flags: &[] },
@@ -38,13 +38,13 @@ const ACTIONS: [Action; 16] = [
         name: "dead-letters",
         about: "Show a sink's dead letters",
         operands: "CONNECTOR",
-        flags: &["bootstrap-server", "command-config", "all"],
+        flags: &["bootstrap-server", "command-config", "connect-to", "all"],
     },
     Action {
         name: "resend",
         about: "Resend a sink's dead letters",
         operands: "CONNECTOR",
-        flags: &["bootstrap-server", "command-config", "dry-run", "to-topic", "allow-duplicates"],
+        flags: &["bootstrap-server", "command-config", "connect-to", "dry-run", "to-topic", "allow-duplicates"],
     },
 ];
 

@@ -144,7 +144,7 @@ fn words_of_clusters(session: &Session, options: &Options, words: Vec<String>) -
     if session.variable(VARIABLE).is_some_and(|url| !url.trim().is_empty()) {
         return Err(Usage(format!("{VARIABLE} names the registry of one cluster; unset it, and write --schema-registry PROFILE=URL")));
     }
-    let of_one = [&["bootstrap-server", "command-config"][..], &schema_registry::FLAGS, &CONNECT, &SQL].concat();
+    let of_one = [&["bootstrap-server", "command-config", "connect-to"][..], &schema_registry::FLAGS, &CONNECT, &SQL].concat();
     let mut lines: Vec<Vec<String>> = profiles.iter().map(|name| vec![format!("--profile={name}")]).collect();
     for word in options.given() {
         match word.trim_start_matches('-').split_once('=') {

@@ -58,7 +58,9 @@ pub fn command() -> Command {
         )
         .args([
             file.value_parser(value_parser!(PathBuf)).value_hint(ValueHint::FilePath),
-            option("bootstrap-server", "HOST:PORT", "Brokers to connect to [default: localhost:9092]").value_hint(ValueHint::Hostname),
+            option("bootstrap-server", "HOST:PORT", "Brokers to connect to [default: localhost:9092]")
+                .short('b')
+                .value_hint(ValueHint::Hostname),
             option("listeners", "URLS", "URLs to listen on [default: http://localhost:8081]"),
             option("port", "PORT", "Port to listen on at localhost. Use 0 to pick a free port")
                 .value_parser(value_parser!(u16))
@@ -142,7 +144,8 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
     securing::overlay(&mut all, securing::of_java_options(|_| false)?)?;
     let on_port = matches.get_one::<u16>("port").map(|port| listeners::on_port(&all, *port));
     all.extend(matches.get_one("listeners").cloned().or(on_port).map(|urls| ("listeners".to_owned(), urls)));
-    all.extend(matches.get_one("bootstrap-server").cloned().map(|servers| (BOOTSTRAP_SERVERS.to_owned(), servers)));
+    let servers = matches.get_one::<String>("bootstrap-server").map(|servers| ottla_client::internal::with_default_port(servers));
+    all.extend(servers.map(|servers| (BOOTSTRAP_SERVERS.to_owned(), servers)));
     for text in matches.get_many::<String>("override").into_iter().flatten() {
         let (key, value) = text.split_once('=').filter(|(key, _)| !key.trim().is_empty()).context("--override takes KEY=VALUE")?;
         securing::overlay(&mut all, [(key.trim().to_owned(), value.to_owned())].into())?;

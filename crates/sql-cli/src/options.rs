@@ -10,6 +10,7 @@ pub(crate) const REMOTE_FLAGS: &[&str] = &["url", "user", "password-file", "ca"]
 pub(crate) const DIRECT_FLAGS: &[&str] = &[
     "bootstrap-server",
     "command-config",
+    "connect-to",
     "profile",
     "max-memory",
     "schema-registry",

@@ -172,7 +172,7 @@ pub(crate) const TOOLS: &[Tool] = &[
 /// Runs the tool with this name, whatever the name of the executable is.
 pub fn main_of(name: &str, args: impl IntoIterator<Item = OsString>) -> ExitCode {
     match TOOLS.iter().find(|tool| tool.name == name) {
-        Some(tool) => run(tool, tool.name.to_owned(), Exit::FAILURE, args.into_iter().skip(1).collect()).into(),
+        Some(tool) => run(tool, tool.name.to_owned(), Exit::FAILURE, args.into_iter().skip(1).collect(), false).into(),
         None => ottla(args, &[]),
     }
 }
@@ -185,14 +185,26 @@ fn by_program_name(called: &OsString) -> Option<&'static Tool> {
     TOOLS.iter().find(|tool| tool.name == name)
 }
 
+/// Returns whether this is the name of one of Kafka's scripts, such as `kafka-topics.sh`.
+fn is_script_name(called: &OsString) -> bool {
+    called.as_encoded_bytes().ends_with(b".sh") && by_program_name(called).is_some()
+}
+
+/// The tools that require a confirmation only for changes that Kafka's make without one, such as
+/// deleting topics by a pattern. The others require it for flags that Kafka does not have.
+const UNCONFIRMED_IN_KAFKA: [&str; 4] = ["kafka-consumer-groups", "kafka-share-groups", "kafka-streams-groups", "kafka-topics"];
+
 /// Runs one call of a tool, from its arguments to its exit code.
-fn run(tool: &Tool, program: String, usage_exit: Exit, args: Vec<OsString>) -> Exit {
+fn run(tool: &Tool, program: String, usage_exit: Exit, args: Vec<OsString>, is_script: bool) -> Exit {
     let mut session = Session::of_process(program, usage_exit);
+    if is_script {
+        session.enter_script_mode(UNCONFIRMED_IN_KAFKA.contains(&tool.name));
+    }
     if tool.name == run_class::TOOL.name {
         match run_class::resolve(&mut session, &args) {
             Ok(Some((name, args))) => {
                 let meant = TOOLS.iter().find(|tool| tool.name == name).expect("every class has a tool");
-                return run(meant, name.to_owned(), usage_exit, args);
+                return run(meant, name.to_owned(), usage_exit, args, is_script);
             }
             Ok(None) => {}
             Err(error) => return session.report(&error),
@@ -296,8 +308,10 @@ pub fn ottla(args: impl IntoIterator<Item = OsString>, others: &[OwnCommand]) ->
 }
 
 fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<check::CheckStart>, commit: &str) -> ExitCode {
-    let mut args = args.into_iter();
+    let mut args = args.into_iter().peekable();
     let called = args.next().unwrap_or_default();
+    // The wrapper scripts run `ottla kafka-topics.sh`, because sh cannot set a program's name.
+    let called = args.next_if(|first| by_program_name(&called).is_none() && is_script_name(first)).unwrap_or(called);
     let mut args: Vec<OsString> = args.collect();
     let shows_class = java_class::strip(&mut args);
     if let Some(tool) = by_program_name(&called) {
@@ -305,7 +319,7 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
         if !shows_class && check_start.is_some() {
             java_class::show(tool.name, &called, &args);
         }
-        return run(tool, tool.name.to_owned(), Exit::FAILURE, args).into();
+        return run(tool, tool.name.to_owned(), Exit::FAILURE, args, is_script_name(&called)).into();
     }
     // This handles `ottla help topics` and `ottla help topics create`.
     if let [help, command, verb @ ..] = &args[..]
@@ -322,7 +336,7 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
         return exit.into();
     }
     if let Some(tool) = TOOLS.iter().find(|tool| tool.noun() == first || tool.name == first) {
-        return run(tool, format!("ottla {}", tool.noun()), Exit(2), rest).into();
+        return run(tool, format!("ottla {}", tool.noun()), Exit(2), rest, false).into();
     }
     if let Some(other) = others.iter().find(|other| (other.command)().get_name() == first) {
         return tool::server_help((other.command)(), &rest).map_or_else(|| (other.run)(rest), ExitCode::from);

@@ -19,7 +19,7 @@ use super::exit::{Exit, Failure, Usage};
 use super::output::{self, Format, Table, TableCell, Tone, text};
 use super::secret_text::shown_value;
 use super::session::{Session, runtime};
-use crate::client::internal::prepare_login;
+use crate::client::internal::{CONNECT_TO, prepare_login};
 use crate::client::{Admin, ClientConfig, ClientKind};
 
 /// How long `create` and `use` wait for the cluster of a profile with a guard.
@@ -42,7 +42,7 @@ fn meet(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> 
     runtime.shutdown_background();
     if !met && !session.quiet() {
         session
-            .warn(format_args!("the cluster of '{name}' does not answer; until a tool reaches it, its guard may miss its other addresses"));
+            .warn(format_args!("the cluster of '{name}' is unreachable; until a tool connects, it may be unprotected at other addresses"));
     }
     Ok(())
 }
@@ -65,37 +65,44 @@ fn warn_of_variables(session: &mut Session, profiles: &Profiles) {
 }
 
 pub(super) fn command() -> Command {
-    let command = args::command("profile", "Keep clusters under names, and choose one")
+    let command = args::command("profile", "Save and switch cluster connections")
+        .long_about(
+            "Save a cluster's addresses, client properties and Schema Registry under a name. Every tool takes --profile NAME, \
+             and 'ottla profile use NAME' sets the current one. A profile can also make its cluster read-only, or require a \
+             confirmation before changes.\n\n\
+             Profiles are stored in profiles.json in $KAFKA_CONFIG_DIR, $XDG_CONFIG_HOME/ottla or ~/.config/ottla.",
+        )
         .args([
             Arg::new("action")
                 .value_name("ACTION")
                 .value_parser(["list", "create", "use", "show", "delete"])
-                .help("What to do [default: list]"),
-            Arg::new("name").value_name("NAME").help("The profile"),
+                .help("Action to run [default: list]"),
+            Arg::new("name").value_name("NAME").help("Profile name"),
         ])
-        .next_help_heading("To create one")
+        .next_help_heading("Create options")
         .args([
-            value("bootstrap-server", "HOST:PORT,...", "The brokers to connect to first"),
-            file("command-config", "Properties file with client settings, read again at each call"),
-            value("command-property", "NAME=VALUE", "A client property, which overrides the file's; may be repeated"),
-            value("password-command", "COMMAND", "A program that prints the password of sasl.username"),
-            value("token-command", "COMMAND", "A program that prints a token for OAUTHBEARER"),
-            flag("read-only", "Refuse whatever would change the cluster"),
-            flag("ask-first", "Ask before anything is changed; scripts need --yes"),
+            value("bootstrap-server", "HOST:PORT,...", "Brokers to connect to"),
+            file("command-config", "Client properties file, read on every use"),
+            value("command-property", "NAME=VALUE", "Set a client property (repeatable)"),
+            value("password-command", "COMMAND", "Command that prints the SASL password"),
+            value("token-command", "COMMAND", "Command that prints an OAUTHBEARER token"),
+            flag("read-only", "Reject all changes to the cluster"),
+            flag("ask-first", "Confirm before changes; scripts need --yes"),
         ])
-        .args(schema_registry::args().map(|arg| arg.help_heading("To create one")))
-        .next_help_heading("To use one")
-        .arg(flag("none", "Use no profile any more"))
+        .args(schema_registry::args().map(|arg| arg.help_heading("Create options")))
+        .next_help_heading("Use options")
+        .arg(flag("none", "Unset the current profile"))
         .after_help(
             "Examples:\n  \
              ottla profile create prod --bootstrap-server kafka1:9092,kafka2:9092 --read-only\n  \
              ottla profile create test --bootstrap-server localhost:9092 --schema-registry http://localhost:8081\n  \
              ottla profile create cloud --bootstrap-server kafka:9093 \\\n    \
              --token-command 'oidc-token kafka'\n  \
+             ottla profile create staging -b kafka:9092 --connect-to kafka:9092=localhost:19092\n  \
              ottla profile use prod\n  \
              kafka-topics --list --profile prod",
         );
-    args::with_general_args(command)
+    args::with_general_args(command).mut_arg("connect-to", |arg| arg.help_heading("Create options"))
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
@@ -105,13 +112,21 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if let Some(extra) = words.next() {
         return Err(Usage(format!("unexpected argument '{extra}'")).into());
     }
-    let of_create =
-        ["bootstrap-server", "command-config", "command-property", "password-command", "token-command", "read-only", "ask-first"];
+    let of_create = [
+        "bootstrap-server",
+        "command-config",
+        "command-property",
+        "connect-to",
+        "password-command",
+        "token-command",
+        "read-only",
+        "ask-first",
+    ];
     if let Some(flag) = of_create.iter().chain(&schema_registry::FLAGS).find(|flag| action != "create" && options.has(flag)) {
         return Err(Usage(format!("--{flag} works only with create; to change a profile, create it again")).into());
     }
     if options.has("none") && (action != "use" || name.is_some()) {
-        return Err(Usage::new("--none works only with use, and in place of a name").into());
+        return Err(Usage::new("--none is only valid as 'ottla profile use --none'").into());
     }
     let mut profiles = Profiles::load(session)?;
     let named = || name.ok_or_else(|| Usage(format!("NAME is missing: ottla profile {action} NAME")));
@@ -123,7 +138,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         "list" => return Err(Usage(format!("list takes no name; did you mean 'ottla profile show {}'?", name.unwrap_or_default())).into()),
         "show" => {
             let current = profiles.current.clone();
-            let name = name.map(str::to_owned).or(current).ok_or_else(|| Usage::new("no profile is in use; name the one to show"))?;
+            let name = name
+                .map(str::to_owned)
+                .or(current)
+                .ok_or_else(|| Usage::new("no current profile is set; run 'ottla profile show NAME'"))?;
             show(session, &name, profiles.get(&name)?)?;
         }
         "create" => create(session, &options, profiles, named()?)?,
@@ -133,7 +151,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             profiles.current = name.map(str::to_owned);
             profiles.save(session)?;
             if !session.quiet() {
-                session.warn(name.map_or("no profile is in use now".to_owned(), |name| format!("the tools use profile '{name}' now")));
+                session.warn(name.map_or("the current profile is unset".to_owned(), |name| format!("switched to profile '{name}'")));
             }
             warn_of_variables(session, &profiles);
             if let Some(name) = name {
@@ -149,14 +167,14 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
                 profiles.save(session)?;
             }
         }
-        other => return Err(Usage(format!("unknown action '{other}'; there are list, create, use, show and delete")).into()),
+        other => return Err(Usage(format!("unknown action '{other}'; expected list, create, use, show or delete")).into()),
     }
     Ok(Exit::SUCCESS)
 }
 
 fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name: &str) -> anyhow::Result<()> {
     if name.is_empty() || !name.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter)) {
-        return Err(Usage(format!("'{name}' cannot be a profile's name: use letters, digits, '-', '_' and '.'")).into());
+        return Err(Usage(format!("'{name}' is not a valid profile name: use letters, digits, '-', '_' and '.'")).into());
     }
     session.warn_of_secrets(options);
     let mut properties = BTreeMap::new();
@@ -169,6 +187,7 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     if let Some(servers) = options.value("bootstrap-server")? {
         properties.insert("bootstrap.servers".to_owned(), servers.to_owned());
     }
+    properties.extend(options.mappings("connect-to").map(|mappings| (CONNECT_TO.to_owned(), mappings)));
     properties.extend(schema_registry::flag_properties(options)?);
     // The path must be absolute, because the tools will run in other directories.
     let file = match options.value("command-config")? {
@@ -193,7 +212,7 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     let is_first = profiles.profiles.len() == 1 && profiles.current.is_none();
     profiles.save(session)?;
     if is_first && !session.quiet() {
-        session.warn(format_args!("created; 'ottla profile use {name}' makes it the one that all tools use"));
+        session.warn(format_args!("created; 'ottla profile use {name}' makes it the default"));
     }
     meet(session, name, profiles.get(name)?)
 }
@@ -205,7 +224,7 @@ fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
         let words = split_command(line).map_err(|problem| Usage(format!("--{flag}: {problem}")))?;
         // The tools will run in other directories, where the same path would be another program.
         if words[0].contains('/') && !words[0].starts_with('/') {
-            return Err(Usage(format!("--{flag} has a relative path, which changes with the directory; give the whole path")).into());
+            return Err(Usage(format!("--{flag} has a relative path; use an absolute one")).into());
         }
         let given = entry.merged()?;
         if !given.contains_key("sasl.mechanism") && !given.contains_key("sasl.mechanisms") {
@@ -261,7 +280,7 @@ fn list(session: &mut Session, profiles: &Profiles) -> anyhow::Result<()> {
         }
         Format::Table => {
             if profiles.profiles.is_empty() {
-                session.warn("there are no profiles; 'ottla profile create --help' shows how to make one");
+                session.warn("no profiles found; create one with 'ottla profile create NAME -b HOST:PORT'");
                 return Ok(());
             }
             let mut table = Table::new([text(""), text("PROFILE"), text("CHANGES"), text("SERVERS")]);

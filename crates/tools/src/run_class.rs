@@ -114,7 +114,7 @@ pub(crate) fn resolve(session: &mut Session, words: &[OsString]) -> anyhow::Resu
         return Err(unknown(session, &class).into());
     };
     if current != class && !words.iter().any(|word| word == "--quiet") {
-        session.warn(format_args!("{class} is now called {current}, or {tool}"));
+        session.warn_unless_scripted(format_args!("{class} is now called {current}, or {tool}"));
     }
     if is_daemon && tool != SERVER && !tool.starts_with("connect-") {
         return Err(Usage(format!("-daemon works only with kafka.Kafka; run {tool} in the background with nohup")).into());

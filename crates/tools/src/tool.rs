@@ -26,7 +26,12 @@ pub(crate) fn parse_and_run(
     session.hide_secrets_of(&words);
     let takes_words = command.get_positionals().next().is_some();
     let by_argparse = !matches!(tool.parser, Parser::Jopt | Parser::JoptWithRequired);
-    let parsed = Options::parse_among(other_tools, command.clone(), &words, session.compat() && !by_argparse);
+    let mut definition = command.clone();
+    if session.program().starts_with("ottla ") && !session.compat() {
+        session.default_to_local_broker();
+        definition = args::called_through_ottla(definition);
+    }
+    let parsed = Options::parse_among(other_tools, definition, &words, session.compat() && !by_argparse);
     // This tool of Kafka's catches the exceptions of its parser.
     let is_caught = session.compat() && tool.name == "kafka-get-offsets";
     let parsed = parsed.map_err(|usage| if is_caught { Usage(format!("Error occurred: {usage}")) } else { usage });
@@ -65,7 +70,7 @@ pub(crate) fn parse_and_run(
         options.refuse_cut_values()?;
     }
     for word in options.stray().iter().filter(|_| !takes_words) {
-        session.warn(format_args!("unexpected argument '{word}' ignored{}", args::as_option(&command, word)));
+        session.warn_unless_scripted(format_args!("unexpected argument '{word}' ignored{}", args::as_option(&command, word)));
     }
     warn_of_other_release(session);
     run(tool, session, &options)
@@ -85,7 +90,7 @@ fn warn_of_other_release(session: &mut Session) {
 pub(crate) fn run(tool: &Tool, session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     ottla_security::allow_commands();
     for notice in options.notices() {
-        session.warn(notice);
+        session.warn_unless_scripted(notice);
     }
     session.warn_of_secrets(options);
     session.limit_waits(options.wait_limit()?);

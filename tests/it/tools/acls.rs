@@ -130,7 +130,7 @@ async fn acls_come_and_go() {
              Would remove ACLs for resource `{topic}`: \n \t{write}\n\n\
              $ --remove --allow-principal User:a --operation Write --topic t\n\
              ! These ACLs will be removed (1):\n! {topic}\n! \t{write}\n\
-             ! kafka-acls: not done without a confirmation; add --yes to go on without a question\n\
+             ! kafka-acls: confirmation required; add --yes to proceed\n\
              exit code 1\n\
              $ --remove --allow-principal User:a --operation Write --topic t --yes\n\
              ! These ACLs will be removed (1):\n! {topic}\n! \t{write}\n\

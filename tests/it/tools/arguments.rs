@@ -165,7 +165,7 @@ async fn links_are_named_as_the_tools_and_are_the_tools() {
         let made = call("ottla links").argument(bin.to_str().expect("UTF-8")).transcript().await;
         assert!(made.contains("kafka-topics\n") && !made.contains("exit code"), "{made}");
         assert!(
-            made.ends_with("is not on your PATH; add it with: export PATH=\"BIN:$PATH\"\n".replace("BIN", &real(&bin)).as_str()),
+            made.ends_with("is not on your PATH; add it with: export PATH=BIN:\"$PATH\"\n".replace("BIN", &real(&bin)).as_str()),
             "{made}"
         );
     }

@@ -25,7 +25,7 @@ async fn brokers_and_controllers_are_listed() {
     let mistaken = call(&format!("kafka-cluster cluster-id --bootstrap-controller {}", broker.address)).transcript().await;
     assert!(mistaken.contains("; a broker listens there: use --bootstrap-server for it\n"), "{mistaken}");
     let mistaken = call(&format!("kafka-cluster cluster-id --bootstrap-server {controller}")).transcript().await;
-    assert!(mistaken.contains("; does a controller listen there? Brokers have another port, often 9092\n"), "{mistaken}");
+    assert!(mistaken.contains("; this may be a controller; use a broker's port, often 9092\n"), "{mistaken}");
 }
 
 #[tokio::test]

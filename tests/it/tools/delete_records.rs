@@ -40,7 +40,7 @@ async fn records_go_by_file_and_by_flags() {
          $ kafka-delete-records --topic t --before-offset 3\n\
          ! TOPIC  PARTITION  FIRST-OFFSET  NEW-FIRST-OFFSET  DELETED-RECORDS\n\
          ! t              0             1                 3                2\n\
-         ! kafka-delete-records: not done without a confirmation; add --yes to go on without a question\n\
+         ! kafka-delete-records: confirmation required; add --yes to proceed\n\
          exit code 1\n\
          $ kafka-get-offsets --topic t --time earliest\n\
          t:0:1\n\

@@ -149,7 +149,7 @@ async fn a_pattern_deletes_nothing_without_a_yes() {
     assert_eq!(
         run(&broker, "kafka-topics --delete --topic a.+").await,
         "! These topics match and will be deleted (2):\n!   a.b\n!   axb\n\
-         ! kafka-topics: not done without a confirmation; add --yes to go on without a question\nexit code 1\n"
+         ! kafka-topics: confirmation required; add --yes to proceed\nexit code 1\n"
     );
     assert!(!asked(&broker, DeleteTopicsRequest::API));
     assert_eq!(
@@ -340,7 +340,7 @@ async fn all_groups_are_deleted_only_with_a_yes() {
     assert_eq!(
         run(&broker, "kafka-consumer-groups --delete --all-groups").await,
         "! These groups will be deleted (2):\n!   g\n!   h\n\
-         ! kafka-consumer-groups: not done without a confirmation; add --yes to go on without a question\nexit code 1\n"
+         ! kafka-consumer-groups: confirmation required; add --yes to proceed\nexit code 1\n"
     );
 }
 

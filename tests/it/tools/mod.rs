@@ -14,6 +14,7 @@ mod cluster;
 mod completion;
 mod configs;
 mod connect_internal_topics;
+mod connect_to;
 mod console_consumer;
 mod console_producer;
 mod console_share_consumer;
@@ -56,6 +57,7 @@ mod replica_verification;
 mod run_class;
 #[cfg(target_os = "linux")]
 pub(crate) mod screen;
+mod script_names;
 mod searching;
 mod secrets;
 mod serve_secure;

@@ -22,13 +22,13 @@ async fn a_cluster_has_a_name() {
     let (home, broker) = (home.path(), Broker::start());
     broker.connect().create_topic("t", 1);
     let created = run(home, &broker, "ottla profile create dev --bootstrap-server BROKER").await;
-    assert_eq!(created, "! ottla profile: created; 'ottla profile use dev' makes it the one that all tools use\n");
+    assert_eq!(created, "! ottla profile: created; 'ottla profile use dev' makes it the default\n");
     let file = home.join("ottla/profiles.json");
     assert_eq!(std::fs::metadata(&file).expect("a file").permissions().mode() & 0o777, 0o600);
     assert_eq!(run(home, &broker, "kafka-topics --list --profile dev").await, "t\n");
     assert!(run(home, &broker, "kafka-topics --list").await.ends_with("exit code 1\n"));
 
-    assert_eq!(run(home, &broker, "ottla profile use dev").await, "! ottla profile: the tools use profile 'dev' now\n");
+    assert_eq!(run(home, &broker, "ottla profile use dev").await, "! ottla profile: switched to profile 'dev'\n");
     assert_eq!(run(home, &broker, "kafka-topics --list").await, "t\n");
     assert_eq!(run(home, &broker, "kafka-console-consumer --topic t --exit-at-end --quiet").await, "");
     // Flags win.
@@ -40,7 +40,7 @@ async fn a_cluster_has_a_name() {
     assert_eq!(run(home, &broker, "ottla profile show other").await, shown);
     assert_eq!(run(home, &broker, "ottla profile").await, "dev\nother\n");
     assert!(run(home, &broker, "ottla profile list --output json").await.starts_with("[{\"name\":\"dev\",\"current\":true,"));
-    let again = "! ottla profile: not done without a confirmation; add --yes to go on without a question\nexit code 1\n";
+    let again = "! ottla profile: confirmation required; add --yes to proceed\nexit code 1\n";
     assert_eq!(run(home, &broker, "ottla profile create other --bootstrap-server h:2").await, again);
     assert_eq!(run(home, &broker, "ottla profile delete dev").await, "");
     assert_eq!(
@@ -96,7 +96,7 @@ async fn what_a_profile_forbids_no_tool_does() {
         assert!(refused.contains(&format!("profile 'prod' is read-only, and {api} would change the cluster\n")), "{line}: {refused}");
         assert!(refused.ends_with("exit code 1\n"), "{line}: {refused}");
         let asked = run(home, &broker, &format!("{line} --profile careful")).await;
-        assert!(asked.contains("profile 'careful' asks before changes; add --yes to go on without a question\n"), "{line}: {asked}");
+        assert!(asked.contains("profile 'careful' requires confirmation; add --yes to proceed\n"), "{line}: {asked}");
     }
     // An address of its own lifts nothing.
     let refused = run(home, &broker, "kafka-topics --create --topic u --profile prod --bootstrap-server BROKER").await;

@@ -54,7 +54,7 @@ async fn the_timeout_of_a_call_limits_its_first_connection() {
     // What is left of the time when the connection is tried.
     let (ms, rest) = after.split_once(" ms").expect("a time");
     assert!(ms.parse::<u64>().expect("a number") <= 300, "{said}");
-    assert_eq!(rest, "; is the address right, and does a firewall let it through?\nexit code 1\n");
+    assert_eq!(rest, "; check the address and the firewall\nexit code 1\n");
 }
 
 #[tokio::test]

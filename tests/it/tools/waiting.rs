@@ -97,6 +97,24 @@ async fn every_tool_has_a_timeout() {
 }
 
 #[tokio::test]
+async fn every_ottla_command_finds_the_local_broker_and_takes_the_short_flags() {
+    const OWN: [&str; 10] =
+        ["acls", "configs get topic t", "consume t", "copy t u", "groups", "health", "lag", "produce t", "sql -e SHOW\tTOPICS", "topics"];
+    // The mapping keeps the test away from a broker that really runs on port 9092.
+    let closed = format!("127.0.0.1:{}", closed_port().await);
+    for line in CALLS.iter().chain(&OWN).map(|line| line.replace(" --timeout 60000", "")) {
+        let run = |servers: &str| call(&format!("ottla {line}{servers} --timeout 0.1s --connect-to localhost:9092={closed}")).transcript();
+        let (by_default, named) = tokio::join!(run(""), run(" -b localhost"));
+        for said in [by_default, named] {
+            assert!(said.contains(&format!("could not connect to localhost:9092 (via {closed})")), "{said}");
+        }
+    }
+    for command in ["browse", "connect", "profile", "restore", "ui", "avro-console-consumer", "protobuf-console-producer"] {
+        super::done(call(&format!("ottla {command} -b localhost --timeout 5s --connect-to localhost:9092={closed} --help"))).await;
+    }
+}
+
+#[tokio::test]
 async fn every_tool_waits_behind_a_port_that_closes_connections() {
     let (proxy, _broker) = Proxy::with_broker(&[]).await;
     let address = proxy.address;

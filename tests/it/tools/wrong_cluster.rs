@@ -14,7 +14,7 @@ use super::{at, done, refused};
 use crate::client::proxy::Proxy;
 
 /// Starts a broker that advertises another address, and returns the one at which it listens.
-fn advertising(address: SocketAddr) -> (Broker, SocketAddr) {
+pub(super) fn advertising(address: SocketAddr) -> (Broker, SocketAddr) {
     let own = free_address();
     let advertised = format!("advertised.listeners=PLAINTEXT://{address}");
     (Broker::start_command(&mut command(&["--ephemeral", "--listen", &own.to_string(), "--override", &advertised])), own)
@@ -24,7 +24,7 @@ fn cluster_id(address: SocketAddr) -> String {
     Connection::to(address).call(&MetadataRequest::default(), 12).cluster_id.expect("an id")
 }
 
-fn with_profiles(home: &Path, line: &str) -> Call {
+pub(super) fn with_profiles(home: &Path, line: &str) -> Call {
     call(line).variable("XDG_CONFIG_HOME", &home.to_string_lossy())
 }
 

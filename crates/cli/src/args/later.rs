@@ -36,6 +36,7 @@ const ADDITIONS: &[(&str, &[&str])] = &[
     ("ottla produce", &["file", "delimiter", "key-field", "header-line"]),
     ("check", &["remote*", "topic"]),
     ("cluster", &["leaders-only", "continuous", "heal-after", "even-after"]),
+    ("", &["connect-to", "to-connect-to"]),
 ];
 
 /// Keeps the oldest of these flags.

@@ -41,6 +41,9 @@ fn abbreviated<'a>(command: &'a Command, name: &str, other_tools: OtherTools) ->
     if name.is_empty() {
         return Err(Usage::new("missing option name in '--='"));
     }
+    if let Some(servers) = exactly(command, "bootstrap-server").filter(|_| name == "b") {
+        return Ok(servers);
+    }
     let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| longs(arg).any(|long| long.starts_with(name))).collect();
     // A short command hides the flags of its tool that do not go with its verb.
     if command.get_arguments().any(|arg| arg.get_short().is_some()) {

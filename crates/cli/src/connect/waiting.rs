@@ -19,7 +19,7 @@ use crate::client::conn::{ConnectError, RequestError};
 use crate::client::consumer::{Consumer, ConsumerError};
 use crate::client::producer::Producer;
 use crate::client::share_consumer::{ShareConsumer, ShareConsumerError};
-use crate::client::{ClientConfig, ClientError, ClientKind};
+use crate::client::{ClientConfig, ClientError, ClientKind, Cluster};
 use crate::connect_error::has_no_address;
 use crate::progress::Boxed;
 use crate::session::{NOTICE_AFTER, Session};
@@ -43,10 +43,16 @@ pub trait Client: Sized + 'static {
 
     /// Returns the error of the connection, unless the attempt failed for another reason.
     fn cause(error: &Self::Error) -> Option<&ClientError>;
+
+    fn cluster_handle(&self) -> &Cluster;
 }
 
 impl Client for Admin {
     type Error = ClientError;
+
+    fn cluster_handle(&self) -> &Cluster {
+        self.cluster()
+    }
 
     fn open(config: &ClientConfig) -> Boxed<'_, Result<Admin, ClientError>> {
         Box::pin(Admin::connect(config))
@@ -60,6 +66,10 @@ impl Client for Admin {
 impl Client for Producer {
     type Error = ClientError;
 
+    fn cluster_handle(&self) -> &Cluster {
+        self.cluster()
+    }
+
     fn open(config: &ClientConfig) -> Boxed<'_, Result<Producer, ClientError>> {
         Box::pin(Producer::connect(config))
     }
@@ -72,6 +82,10 @@ impl Client for Producer {
 impl Client for Consumer {
     type Error = ConsumerError;
 
+    fn cluster_handle(&self) -> &Cluster {
+        self.cluster()
+    }
+
     fn open(config: &ClientConfig) -> Boxed<'_, Result<Consumer, ConsumerError>> {
         Box::pin(Consumer::new(config))
     }
@@ -83,6 +97,10 @@ impl Client for Consumer {
 
 impl Client for ShareConsumer {
     type Error = ShareConsumerError;
+
+    fn cluster_handle(&self) -> &Cluster {
+        self.cluster()
+    }
 
     fn open(config: &ClientConfig) -> Boxed<'_, Result<ShareConsumer, ShareConsumerError>> {
         Box::pin(ShareConsumer::new(config))
@@ -119,8 +137,11 @@ pub async fn reach_within<C: Client>(session: &Session, config: &ClientConfig, l
         Ok(()) => session.with_progress(&format!("Connecting to {}", super::describe_servers(config)), first).await,
         Err(error) => Err(error.into()),
     };
-    let (mut failures, mut is_told) = (0, session.quiet());
+    let (mut failures, mut is_told) = (0, session.has_quiet_flag());
     loop {
+        if let Ok(client) = &outcome {
+            session.track_reachability(client.cluster_handle(), crate::advertised::FLAG);
+        }
         let Some(cause) = outcome.as_ref().err().and_then(C::cause).filter(|cause| may_pass(session, cause)) else { return outcome };
         if limit.is_some_and(|limit| began.elapsed() >= limit) {
             return outcome;

@@ -5,9 +5,10 @@
 //! ottla's own commands the local broker.
 //!
 //! Invariant: a profile's login goes only to its own addresses and to the nodes that its cluster
-//! has named, unless one command line names both the profile and another address. Invariant: a
-//! guard protects its cluster however the address was given, unless the user has chosen another
-//! profile for that same cluster, or has chosen none and only creates a topic.
+//! has named, unless one command line names both the profile and another address, or maps one of
+//! them with `--connect-to`. Invariant: a guard protects its cluster however the address was given,
+//! unless the user has chosen another profile for that same cluster, or has chosen none and only
+//! creates a topic.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,6 +19,7 @@ use ottla_serdes::internal::{self as serdes, RegistryUrl};
 use super::addresses::{self, Addresses};
 use super::clusters::{COMMON_IDS, Clusters, Seen};
 use super::store::{Entry, Profiles};
+use crate::client::internal::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 use crate::client::{ChangeGuard, Profile, ProfileChooser};
 use crate::consent::Consent;
 use crate::local_broker::LocalBroker;
@@ -56,7 +58,7 @@ impl Known {
         // A profile describes a cluster, so it does not select a consumer group.
         properties.remove("group.id");
         let own = addresses::of(&properties).unwrap_or_default();
-        let seen = clusters.get(own).cloned().unwrap_or_default();
+        let seen = clusters.get(&route(&properties)).cloned().unwrap_or_default();
         let addresses = Addresses::parse(&format!("{own},{}", seen.nodes.join(",")));
         Known { name: name.to_owned(), read_only: entry.read_only, ask_first: entry.ask_first, properties, addresses, cluster_id: seen.id }
     }
@@ -67,7 +69,7 @@ impl Known {
     }
 
     fn lacks_address(&self) -> String {
-        format!("profile '{}' has no address; give it one, or name the brokers too", self.name)
+        format!("profile '{}' has no address; add --bootstrap-server", self.name)
     }
 
     fn allows(&self, api: Api, consent: &Consent) -> Result<(), String> {
@@ -157,6 +159,8 @@ pub(crate) struct Choice {
     local_broker: Option<Arc<LocalBroker>>,
     /// Whether `KAFKA_BOOTSTRAP_SERVERS` is set but empty.
     has_empty_variable: bool,
+    /// The mappings on the command line.
+    connect_to: Option<String>,
 }
 
 impl Choice {
@@ -187,7 +191,16 @@ impl Choice {
         guarded.sort_by_key(|profile| !profile.read_only);
         let (consent, local_broker) = (Arc::clone(session.consent()), session.local_broker().cloned());
         let has_empty_variable = session.variable("KAFKA_BOOTSTRAP_SERVERS").is_some_and(|servers| servers.trim().is_empty());
-        Ok(Choice { chosen, guarded, is_compat: session.compat(), clusters, consent, local_broker, has_empty_variable })
+        Ok(Choice {
+            chosen,
+            guarded,
+            is_compat: session.compat(),
+            clusters,
+            consent,
+            local_broker,
+            has_empty_variable,
+            connect_to: session.connect_to.clone(),
+        })
     }
 
     /// Returns whether the chosen profile says where to connect.
@@ -243,7 +256,16 @@ impl Choice {
     }
 
     pub(crate) fn into_chooser(self) -> ProfileChooser {
-        Arc::new(move |named: Option<&str>, variable: Option<&str>| match &self.local_broker {
+        Arc::new(move |named: Option<&str>, variable: Option<&str>| self.choose_or_local(named, variable).map(|it| self.with_mappings(it)))
+    }
+
+    fn with_mappings(&self, mut profile: Profile) -> Profile {
+        profile.properties.extend(self.connect_to.clone().map(|mappings| (CONNECT_TO_OVERRIDES.to_owned(), mappings)));
+        profile
+    }
+
+    fn choose_or_local(&self, named: Option<&str>, variable: Option<&str>) -> Result<Profile, String> {
+        match &self.local_broker {
             Some(local) if named.is_none() && variable.is_none() && !self.has_address() && !local.is_ruled_out() => {
                 // In both cases the user has tried to name a cluster, which is hardly the local one.
                 if let Some((asked, ChosenBy::Flag)) = &self.chosen {
@@ -258,17 +280,18 @@ impl Choice {
                 Ok(profile)
             }
             _ => self.choose(named, variable),
-        })
+        }
     }
 
     /// See [`super::of_second_cluster`].
-    pub(super) fn into_second_chooser(self) -> ProfileChooser {
+    pub(super) fn into_second_chooser(mut self, connect_to: Option<String>) -> ProfileChooser {
+        self.connect_to = connect_to;
         Arc::new(move |named: Option<&str>, _: Option<&str>| {
             let profile = self.choose(named, None)?;
             match &self.chosen {
                 Some((asked, ChosenBy::Flag)) if named.is_none() && !self.has_address() => Err(asked.lacks_address()),
-                Some((_, ChosenBy::Flag)) => Ok(profile),
-                _ => Ok(Profile { properties: BTreeMap::new(), ..profile }),
+                Some((_, ChosenBy::Flag)) => Ok(self.with_mappings(profile)),
+                _ => Ok(self.with_mappings(Profile { properties: BTreeMap::new(), ..profile })),
             }
         })
     }
@@ -312,10 +335,13 @@ impl Choice {
         if profile.ask_first && !profile.read_only {
             self.consent.expect_question();
         }
+        // A mapping on the command line may lead to any cluster.
+        let is_redirected = self.connect_to.is_some() && self.connect_to.as_ref() != profile.properties.get(CONNECT_TO);
         // A node that the cluster once named may belong to another cluster by now.
         let own = addresses::of(&profile.properties)
             .filter(|own| given.is_none_or(|given| Addresses::parse(own).contains_all(&Addresses::parse(given))))
-            .map(str::to_owned);
+            .filter(|_| !is_redirected)
+            .map(|_| route(&profile.properties));
         let (profile, consent, clusters) = (profile.clone(), Arc::clone(&self.consent), self.clusters.clone());
         let others: Vec<Known> = self.guarded.iter().filter(|other| other.name != profile.name).cloned().collect();
         let (reached, first_id) = (Arc::new(Reached::default()), Arc::new(OnceLock::<Option<String>>::new()));
@@ -325,7 +351,14 @@ impl Choice {
             let find = |met: &Seen| {
                 let was_replaced = first_answer.get() != Some(&met.id);
                 let is_replacement = |other: &Known| was_replaced && other.has_own_id() && other.cluster_id == met.id;
-                others.iter().find(|other| is_replacement(other) || profile.may_be_misrouted_to(other, met)).cloned()
+                let is_own = profile.has_own_id() && profile.cluster_id == met.id;
+                let is_target = |other: &Known| {
+                    is_redirected
+                        && !is_own
+                        && route(&other.properties) != route(&profile.properties)
+                        && other.is_of(&Addresses::default(), Some(met))
+                };
+                others.iter().find(|other| is_replacement(other) || is_target(other) || profile.may_be_misrouted_to(other, met)).cloned()
             };
             let allows = |other: &Known| {
                 let advice = "leads to its brokers: check its bootstrap address and that cluster's advertised.listeners";
@@ -377,6 +410,13 @@ impl Choice {
         let guard = guard.meeting(move |id, nodes| reached.meet(seen(id, nodes)));
         Profile { name, guard: Some(guard), ..Profile::default() }
     }
+}
+
+/// Returns the key under which a profile's cluster is remembered. Clusters behind different
+/// forwarded ports often have the same address.
+fn route(properties: &BTreeMap<String, String>) -> String {
+    let own = addresses::of(properties).unwrap_or_default();
+    properties.get(CONNECT_TO).map_or_else(|| own.to_owned(), |mappings| format!("{own} via {mappings}"))
 }
 
 fn seen(id: Option<&str>, mut nodes: Vec<String>) -> Seen {

@@ -28,7 +28,7 @@ pub fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileC
 /// names gives properties, because any other was chosen for the first cluster. All guards hold, and
 /// the address does not default to the local broker.
 pub fn of_second_cluster(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
-    Ok(Choice::read(session, asked)?.into_second_chooser())
+    Ok(Choice::read(session, asked)?.into_second_chooser(session.target_connect_to.clone()))
 }
 
 /// Fails if a profile forbids changes to the cluster with this id, and so to a service that works for

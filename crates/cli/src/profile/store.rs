@@ -101,7 +101,7 @@ impl Profiles {
 
     pub fn save(&self, session: &Session) -> anyhow::Result<()> {
         let Some(path) = path(session) else {
-            return Err(Failure::new("there is no folder for profiles").advise("set HOME or KAFKA_CONFIG_DIR").into());
+            return Err(Failure::new("cannot locate the configuration directory").advise("set HOME or KAFKA_CONFIG_DIR").into());
         };
         // This follows a link instead of replacing it, because users may keep the file together
         // with others elsewhere.
@@ -114,7 +114,7 @@ impl Profiles {
             let failure = Failure::new(format!("there is no profile '{name}'"));
             match suggest::closest(name, self.profiles.keys().map(String::as_str)) {
                 Some(near) => failure.advise(format!("did you mean '{near}'?")),
-                None => failure.advise("'ottla profile create' makes one"),
+                None => failure.advise("create it with 'ottla profile create'"),
             }
         })
     }

@@ -166,7 +166,11 @@ impl WorkerConfig {
 
 /// Returns whether a client's key is about TLS or the login.
 pub(crate) fn is_of_security(key: &str) -> bool {
-    key == "security.protocol" || key.starts_with("sasl.") || (key.starts_with("ssl.") && key != "ssl.client.auth")
+    // An address mapping decides where a login is sent.
+    key.starts_with(ottla_client::internal::CONNECT_TO)
+        || key == "security.protocol"
+        || key.starts_with("sasl.")
+        || (key.starts_with("ssl.") && key != "ssl.client.auth")
 }
 
 fn why_without_effect(key: &str) -> Option<&'static str> {

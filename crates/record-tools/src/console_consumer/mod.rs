@@ -212,7 +212,7 @@ pub(crate) fn conclude(session: &mut Session, systest_events: bool, count: u64, 
     }
     // If nothing was read, the error message is enough.
     let failed_at_once = matches!(end, End::Failed(_)) && count == 0;
-    if !session.quiet() && (compat || !failed_at_once) {
+    if !session.has_quiet_flag() && (compat || !failed_at_once) {
         // Standard error may be closed, so an error here is ignored.
         let _ = writeln!(session.err, "Processed a total of {count} messages");
     }

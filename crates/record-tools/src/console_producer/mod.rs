@@ -382,7 +382,7 @@ impl<'a> Sending<'a> {
     async fn piped(&mut self, session: &mut Session) -> anyhow::Result<()> {
         let path = &self.request.paths[0];
         let unreadable = || format!("cannot read {}", source::name(path));
-        let prompts = session.terminals.stdin && session.terminals.stdout && self.request.reads_stdin_lines();
+        let prompts = session.has_console() && self.request.reads_stdin_lines();
         let keeps_partitions = matches!(self.request.input, Input::Json) && self.request.partition.is_none() && !self.request.repartition;
         if keeps_partitions && self.request.topic.is_some() && !session.compat() {
             let needed = session.with_progress("Scanning the input", lookahead::partitions_needed(path)).await;

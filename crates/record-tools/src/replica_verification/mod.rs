@@ -108,7 +108,7 @@ impl Request {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     log(session, "WARN", "This tool is deprecated and may be removed in a future major release.")?;
-    if !options.has("broker-list") && (session.compat() || connect::environment_unless_compat(session).is_none()) {
+    if !options.has("broker-list") && !connect::has_servers(session, options) {
         options.require("broker-list")?;
     }
     connect::check_addresses(session, options, "broker-list")?;

@@ -29,6 +29,7 @@ const MAX_MEMORY_MB: u32 = 1024;
 pub(crate) struct Direct {
     pub(crate) topics: Topics,
     servers: String,
+    _notices: ottla_cli::lost_brokers::Printing,
 }
 
 impl Direct {
@@ -42,9 +43,10 @@ impl Direct {
         };
         let registry = registry.map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
         let reader = consumer_config(client_builder(session, options, ClientKind::Consumer, ["command-config"])?)?;
-        let (admin, consumer) = (reach(session, &config).await?, reach(session, &reader).await?);
+        let (admin, consumer): (ottla_client::Admin, _) = (reach(session, &config).await?, reach(session, &reader).await?);
+        let _notices = session.tell_of_lost_brokers(admin.cluster());
         let topics = Topics::new(admin, consumer, registry, (megabytes as usize).saturating_mul(1 << 20))?;
-        Ok(Direct { topics, servers: describe_servers(&config) })
+        Ok(Direct { topics, servers: describe_servers(&config), _notices })
     }
 
     fn engine(&self) -> &Engine {

@@ -100,7 +100,9 @@ fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Res
         Action::Remove => {
             let entries = entries::entries(options)?;
             let force = options.has("force");
-            connect::with_admin(session, options, "deleteAcls", async |session, admin| match session.compat() {
+            let has_own_flags = options.has("dry-run") || options.has("yes") || session.format() != Format::Plain;
+            let asks_as_kafka = session.compat() || (session.is_script_on_terminal() && session.has_console() && !has_own_flags);
+            connect::with_admin(session, options, "deleteAcls", async |session, admin| match asks_as_kafka {
                 true => remove_as_kafka(session, admin, &entries, force).await,
                 false => remove(session, admin, &entries, force, dry_run).await,
             })
@@ -378,7 +380,7 @@ async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &Entries
                 )?,
             }
             session.out.flush()?;
-            if !(session.terminals.stdin && session.terminals.stdout) {
+            if !session.has_console() {
                 return Err(Failure::new(NO_CONSOLE).into());
             }
             let mut answer = String::new();

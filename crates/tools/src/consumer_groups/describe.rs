@@ -134,7 +134,7 @@ fn comment_on_state(session: &mut Session, group: &str, state: &str, rows: usize
         _ => None,
     };
     match comment {
-        Some((label, comment)) if session.compat() => writeln!(session.err, "\n{label}{comment}")?,
+        Some((label, comment)) if session.prints_kafkas_notices() => writeln!(session.err, "\n{label}{comment}")?,
         Some((_, comment)) if !session.quiet() => session.warn(comment),
         _ => {}
     }

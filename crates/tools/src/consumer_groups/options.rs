@@ -182,7 +182,7 @@ fn check_reset(session: &mut Session, options: &Options) -> Result<(), Usage> {
             "--execute and --dry-run cannot be used together",
         ));
     }
-    if session.compat() && !options.has("dry-run") && !options.has("execute") {
+    if session.prints_kafkas_notices() && !options.has("dry-run") && !options.has("execute") {
         let _ = writeln!(session.err, "{NO_EXECUTE}");
     }
     Ok(())

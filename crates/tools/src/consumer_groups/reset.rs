@@ -97,7 +97,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     }
     let printed = old_offsets.print(session, options, &new_offsets, resets::reset_plain);
     old_offsets.explain(session, options, &new_offsets, execute);
-    if !execute && !options.has("dry-run") && !new_offsets.is_empty() && !session.compat() {
+    if !execute && !options.has("dry-run") && !new_offsets.is_empty() && !session.prints_kafkas_notices() {
         session.warn("this is a dry run; add --execute to change the offsets");
     }
     printed.map(|()| exit)

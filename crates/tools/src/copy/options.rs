@@ -44,6 +44,7 @@ pub(crate) fn command() -> Command {
             value("to-profile", "NAME", "The cluster of this name (see 'ottla profile')"),
             value("to-bootstrap-server", "HOST:PORT,...", "Its brokers").value_hint(ValueHint::Other),
             file("to-command-config", "Properties file with its client settings"),
+            value("to-connect-to", "ADVERTISED=ACTUAL", "Like --connect-to, for the target cluster"),
         ])
         .next_help_heading("A new topic")
         .args([
@@ -117,7 +118,7 @@ fn check_name(name: &str) -> Result<(), Usage> {
 
 /// A copy from files has one cluster, which either kind of flags may name.
 fn refuse_two_clusters(options: &Options) -> Result<(), Usage> {
-    OTHER_CLUSTER.into_iter().try_for_each(|name| options.conflict(name, &["bootstrap-server", "command-config", "profile"]))
+    OTHER_CLUSTER.into_iter().try_for_each(|name| options.conflict(name, &["bootstrap-server", "command-config", "profile", "connect-to"]))
 }
 
 impl Route {
@@ -152,6 +153,7 @@ impl Route {
             }
             return Ok(Route::Groups { source: source.to_owned(), target: target.to_owned(), topic: first });
         }
+        options.only_with("to-connect-to", &OTHER_CLUSTER)?;
         let has_other_cluster = OTHER_CLUSTER.iter().any(|name| options.has(name));
         if let Some(path) = options.value("from-file")? {
             refuse_two_clusters(options)?;

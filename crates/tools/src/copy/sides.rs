@@ -29,7 +29,7 @@ impl Side {
     /// Connects to the cluster that every tool would choose.
     pub(super) async fn first(session: &mut Session, options: &Options) -> anyhow::Result<Side> {
         let config = connect::admin_config(session, options, None)?;
-        Side::reach(session, &config).await
+        Side::reach(session, &config, false).await
     }
 
     /// Connects to the cluster that the flags for a target name, if there are any. It takes no login
@@ -56,15 +56,16 @@ impl Side {
         for warning in config.warnings() {
             session.warn(warning);
         }
-        let side = Side::reach(session, &config).await?;
+        let side = Side::reach(session, &config, true).await?;
         // A profile that only guards this side may be the source's.
         Ok(Some(if name.is_some() { side } else { Side { label: connect::describe_servers(&config), ..side } }))
     }
 
-    async fn reach(session: &Session, config: &ClientConfig) -> anyhow::Result<Side> {
+    async fn reach(session: &Session, config: &ClientConfig, is_target: bool) -> anyhow::Result<Side> {
         let admin = connect::reach::<Admin>(session, config).await?;
         let label = config.profile().map_or_else(|| connect::describe_servers(config), str::to_owned);
-        Ok(Side { label, _notices: Rc::new(session.tell_of_lost_brokers(admin.cluster())), admin })
+        let tell = if is_target { Session::tell_of_lost_target_brokers } else { Session::tell_of_lost_brokers };
+        Ok(Side { label, _notices: Rc::new(tell(session, admin.cluster())), admin })
     }
 
     pub(super) fn cluster_id(&self) -> String {

@@ -116,10 +116,13 @@ pub(super) enum Broker {
     Fenced,
 }
 
+#[derive(Default)]
 pub(super) struct Unreachable {
     pub(super) reason: String,
     /// Whether the TLS handshake has failed because a certificate has expired.
     pub(super) has_expired: bool,
+    /// The next step, if the cause is known.
+    pub(super) advice: Option<String>,
 }
 
 /// A log directory.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_cli::advertised;
 use ottla_log::internal::damage::report::{self, DamageReport};
 use ottla_remote::records::METADATA_TOPIC;
 use ottla_remote::report::TierReport;
@@ -69,7 +70,10 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
     let (quorum, ()) = tokio::join!(quorum(&routes), visits.add(&routes));
     let (source, metadata) = match visits.newest_metadata(&quorum).await {
         Ok(found) => found,
-        Err(unreachable) => return Ok(Err(unreachable)),
+        Err(unreachable) => {
+            let problem = ottla_client::internal::reachability(&cluster).diagnosis();
+            return Ok(Err(Unreachable { advice: problem.map(|it| advertised::explain(&it, advertised::FLAG)), ..unreachable }));
+        }
     };
     // The bootstrap server may have had older metadata.
     let running: BTreeSet<i32> = metadata.brokers.iter().map(|it| it.node_id).collect_set();
@@ -155,11 +159,11 @@ pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool
 
 fn unreachable(error: &ClientError) -> Unreachable {
     let has_expired = matches!(error.authentication(), Some(AuthenticationError::Tls(cause)) if cause.contains("expired"));
-    Unreachable { reason: error.to_string(), has_expired }
+    Unreachable { reason: error.to_string(), has_expired, advice: None }
 }
 
 fn without_address() -> Broker {
-    Broker::Unreachable(Unreachable { reason: "it has no address on this listener".to_owned(), has_expired: false })
+    Broker::Unreachable(Unreachable { reason: "it has no address on this listener".to_owned(), ..Default::default() })
 }
 
 /// All that a task needs to connect to one broker.
@@ -175,7 +179,7 @@ struct Route {
 impl Route {
     async fn connect(&self) -> Result<Connection, Unreachable> {
         let Ok(port) = u16::try_from(self.port) else {
-            return Err(Unreachable { reason: format!("it advertises the port {}", self.port), has_expired: false });
+            return Err(Unreachable { reason: format!("it advertises the port {}", self.port), ..Default::default() });
         };
         let connected = ottla_client::internal::connect(&self.cluster, (&self.host, port), &self.options, &self.credentials).await;
         connected.map_err(|failures| unreachable(&ClientError::Connect(failures)))
@@ -259,7 +263,9 @@ impl Visits {
         let Some(source) = open.max_by_key(|(id, _)| progress(**id)).map(|(_, connection)| connection.clone()) else {
             return Err(match self.brokers.pop_first() {
                 Some((_, Broker::Unreachable(unreachable))) => unreachable,
-                _ => Unreachable { reason: "the brokers accept connections, but leave requests unanswered".to_owned(), has_expired: false },
+                _ => {
+                    Unreachable { reason: "the brokers accept connections, but leave requests unanswered".to_owned(), ..Default::default() }
+                }
             });
         };
         // In version 0 an empty list means all topics.
@@ -268,8 +274,8 @@ impl Visits {
         let answer = ask(&source, &request).await.and_then(|it| accepted(it.error_code, DESCRIBE_CLUSTER).map(|()| it));
         match answer {
             Ok(metadata) if !metadata.brokers.is_empty() => Ok((source, metadata)),
-            Ok(_) => Err(Unreachable { reason: format!("{} knows no broker that serves", source.peer()), has_expired: false }),
-            Err(gap) => Err(Unreachable { reason: gap.reason, has_expired: false }),
+            Ok(_) => Err(Unreachable { reason: format!("{} knows no broker that serves", source.peer()), ..Default::default() }),
+            Err(gap) => Err(Unreachable { reason: gap.reason, ..Default::default() }),
         }
     }
 }

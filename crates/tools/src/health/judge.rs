@@ -47,7 +47,7 @@ pub(super) fn cluster(facts: &Facts) -> Report {
 pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
     let mut nodes = Check::new("nodes");
     let advice = if cause.has_expired { RENEW } else { "check the address and advertised.listeners, and start the brokers" };
-    nodes.fail("clusterUnreachable", format!("no broker answers: {}", excerpt(&cause.reason)), advice);
+    nodes.fail("clusterUnreachable", format!("no broker answers: {}", excerpt(&cause.reason)), cause.advice.as_deref().unwrap_or(advice));
     let mut checks = vec![nodes];
     let others = ["quorum", "partitions", "disks", "certificates", "transactions", "internal topics"];
     for name in others.into_iter().take(if node.is_some() { 2 } else { others.len() }) {

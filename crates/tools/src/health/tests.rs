@@ -28,7 +28,7 @@ fn with_certificate(subject: &str, days: i64) -> Broker {
 }
 
 fn refusing() -> Broker {
-    Broker::Unreachable(Unreachable { reason: "connection refused".to_owned(), has_expired: false })
+    Broker::Unreachable(Unreachable { reason: "connection refused".to_owned(), ..Default::default() })
 }
 
 fn voter(replica_id: i32, log_end_offset: i64, fetched_ago_ms: i64, caught_up_ago_ms: i64) -> ReplicaState {
@@ -169,7 +169,7 @@ fn a_certificate_that_brokers_share_is_named_once() {
     report.count_warnings_as_problems();
     assert_eq!(report.status(), Status::Problem);
 
-    facts.brokers.insert(3, Broker::Unreachable(Unreachable { reason: "expired".to_owned(), has_expired: true }));
+    facts.brokers.insert(3, Broker::Unreachable(Unreachable { reason: "expired".to_owned(), has_expired: true, advice: None }));
     assert!(kinds(&judge::cluster(&facts)).contains(&"certificateExpired"));
 }
 

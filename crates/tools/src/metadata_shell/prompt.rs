@@ -21,7 +21,7 @@ const PROMPT: &str = ">> ";
 pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exit> {
     write!(session.out, "Loading...\nStarting...\n[ Kafka Metadata Shell ]\n")?;
     let mut history = Vec::new();
-    if session.terminals.stdin && session.terminals.stdout {
+    if session.has_console() {
         session.out.flush()?;
         let config = Config::builder().completion_type(CompletionType::List).auto_add_history(true).build();
         let lines = MemHistory::with_config(&config);

@@ -44,7 +44,7 @@ impl Call {
         let tool = TOOLS.iter().find(|tool| tool.noun() == noun || tool.name == noun);
         Some(match (tool, shorts.first()) {
             (Some(tool), Some(_)) => Call::of_either_form(session, tool, shorts, words),
-            (Some(tool), None) => Call::of_tool(session, tool, words),
+            (Some(tool), None) => Call { has_local_broker: !session.compat(), ..Call::of_tool(session, tool, words) },
             (None, Some(short)) => Call::walk(session, short.tool.noun(), short.command(), words).of_short(short),
             (None, None) => {
                 let command = own.iter().map(|own| (own.command)()).find(|command| command.get_name() == noun)?;
@@ -68,7 +68,7 @@ impl Call {
         let kafkas = Call::of_tool(session, tool, words);
         let is_action = |arg: &Arg| arg.get_help_heading() == Some("Actions") && kafkas.has(arg.get_id().as_str());
         if kafkas.command.get_arguments().any(is_action) {
-            return kafkas;
+            return Call { has_local_broker: !session.compat(), ..kafkas };
         }
         for short in shorts.iter().filter(|short| words.iter().any(|word| short.verbs.contains(&word.as_str()))) {
             let mut call = Call::walk(session, short.tool.noun(), short.command(), words);
@@ -182,7 +182,7 @@ impl Call {
         // What `ottla copy` writes may be in another cluster.
         let is_written = self.program == "copy" && (self.has("from-file") || (self.pending.is_none() && !self.operands.is_empty()));
         let of_target = |(id, value): &(String, String)| {
-            let id = id.strip_prefix("to-").filter(|id| ["profile", "bootstrap-server", "command-config"].contains(id))?;
+            let id = id.strip_prefix("to-").filter(|id| ["profile", "bootstrap-server", "command-config", "connect-to"].contains(id))?;
             Some((id.to_owned(), value.clone()))
         };
         let target: Vec<(String, String)> = self.flags.iter().filter(|_| is_written).filter_map(of_target).collect();

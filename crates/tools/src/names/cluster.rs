@@ -58,7 +58,7 @@ impl Address {
             FORMER_COMMAND_CONFIG | "consumer.config" | "producer.config" => Some("command-config"),
             "consumer-property" | "producer-property" | "producer-props" => Some("command-property"),
             _ => {
-                let own = ["bootstrap-server", "bootstrap-controller", "command-config", "command-property", "profile"];
+                let own = ["bootstrap-server", "bootstrap-controller", "command-config", "command-property", "connect-to", "profile"];
                 own.into_iter().chain(schema_registry::FLAGS).find(|name| *name == id)
             }
         };
@@ -104,8 +104,10 @@ impl Address {
 /// Returns names in the cluster, or `None` if the line addresses none. `owner` is the topic of
 /// partitions, or the broker of loggers.
 pub(super) fn names(session: &Session, address: Address, names: Names, owner: &str) -> Option<Vec<String>> {
+    // Clusters behind different forwarded ports may have the same address.
+    let mappings: String = address.flags.iter().filter(|(name, _)| *name == "connect-to").map(|(_, value)| value.as_str()).collect();
     let config = within(PATIENTLY, Box::new(move || address.config()))?;
-    let question = format!("{} {names:?} {owner}", connect::describe_servers(&config));
+    let question = format!("{}{mappings}{} {names:?} {owner}", connect::describe_servers(&config), config.profile().unwrap_or_default());
     let owner = owner.to_owned();
     let ask = move || {
         let runtime = runtime().ok()?;

@@ -150,6 +150,7 @@ fn of_program(program: &str, name: &str, value: &str) -> Option<Kind> {
 fn of_name(program: &str, name: &str) -> Option<Kind> {
     Some(match name {
         "bootstrap-server" | "to-bootstrap-server" | "broker-list" => Kind::Addresses("bootstrap.servers"),
+        "connect-to" | "to-connect-to" => Kind::Free,
         "bootstrap-controller" => Kind::Addresses("bootstrap.controllers"),
         "schema-registry" => Kind::Addresses("schema.registry.url"),
         "profile" | "to-profile" => Kind::Profiles,

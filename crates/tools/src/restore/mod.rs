@@ -90,7 +90,9 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     options.conflict("topic", &OF_CLUSTER)?;
     options.conflict("read-only", &["cluster-id"])?;
     ["nodes", "read-only"].iter().try_for_each(|name| options.only_with(name, &["data"]))?;
-    ["topic-id", "bootstrap-server", "command-config", "profile"].iter().try_for_each(|name| options.only_with(name, &["topic"]))?;
+    ["topic-id", "bootstrap-server", "command-config", "connect-to", "profile"]
+        .iter()
+        .try_for_each(|name| options.only_with(name, &["topic"]))?;
     let properties = options.value("config")?.map(|path| read_properties(session, Path::new(path))).transpose()?.unwrap_or_default();
     let remote_config = options.value("remote-config")?.or(options.value("config")?);
     let remote = Remote::at(session, options.value("from")?.unwrap_or_default(), remote_config)?;

@@ -110,7 +110,7 @@ fn print_groups(session: &mut Session, groups: &[Group], members: bool, verbose:
                     writeln!(session.out, "\nError: Share group '{}' does not exist.", group.group)?;
                 } else if state == GroupState::Empty {
                     let comment = format!("Share group '{}' has no active members.", group.group);
-                    if session.compat() {
+                    if session.prints_kafkas_notices() {
                         writeln!(session.err, "\n{comment}")?;
                     } else if !session.quiet() {
                         session.warn(comment);

@@ -142,7 +142,7 @@ fn comment_on_state(session: &mut Session, group: &str, state: &str) -> anyhow::
         GroupState::Empty => format!("Streams group '{group}' has no active members."),
         _ => return Ok(()),
     };
-    if session.compat() {
+    if session.prints_kafkas_notices() {
         writeln!(session.out, "\nError: {comment}")?;
     } else if !session.quiet() {
         session.warn(comment);

@@ -210,9 +210,5 @@ fn announce(session: &mut Session, what: &str, names: &[String]) -> anyhow::Resu
     if session.compat() {
         return Ok(());
     }
-    writeln!(session.err, "{what} ({}):", names.len())?;
-    for name in names {
-        writeln!(session.err, "  {name}")?;
-    }
-    Ok(())
+    Ok(session.announce(what, names)?)
 }

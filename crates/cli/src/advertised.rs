@@ -1,0 +1,29 @@
+//! Explains an advertised address that the client cannot reach, and how to work around it.
+
+use crate::client::internal::UnreachableListeners;
+use crate::common::inert::shell_word;
+
+/// The flag that maps the advertised addresses of a tool's cluster.
+pub const FLAG: &str = "connect-to";
+/// The same for the target cluster of `ottla copy`.
+pub const TARGET_FLAG: &str = "to-connect-to";
+
+/// Returns the cause and the next step. `flag` is [`FLAG`] or [`TARGET_FLAG`].
+pub fn explain(problem: &UnreachableListeners, flag: &str) -> String {
+    let UnreachableListeners { bootstrap, advertised, reason, .. } = problem;
+    // The rest is the resolver's own text, or advice that this message repeats.
+    let reason = reason.split(": ").next().unwrap_or_default();
+    let workaround = workaround(problem, flag);
+    format!(
+        "the cluster at {bootstrap} advertises {advertised}, where it is not reachable ({reason}); fix advertised.listeners, or {workaround}"
+    )
+}
+
+pub(crate) fn workaround(problem: &UnreachableListeners, flag: &str) -> String {
+    let mapping = |actual: &str| format!("--{flag} {}", shell_word(&format!("{}={actual}", problem.advertised)));
+    match problem.brokers {
+        1 => format!("add {}", mapping(&problem.bootstrap)),
+        // The metadata does not say which of them is the bootstrap server.
+        brokers => format!("forward a port to each of the {brokers} brokers and map each one, as in {}", mapping("HOST:PORT")),
+    }
+}
