@@ -238,6 +238,8 @@ const CHANGES: &[&str] = &[
     "ottla topics create new",
     "ottla topics alter t -p 2",
     "ottla topics delete t",
+    "ottla topics purge t",
+    "ottla topics apply TOPICS",
     "ottla groups reset g --to-latest",
     "ottla groups delete g",
     "ottla groups delete-offsets g -t t",
@@ -301,6 +303,7 @@ async fn no_tools_dry_run_sends_a_change() {
         path.display().to_string()
     };
     let plan = file("plan.json", r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1]}]}"#);
+    let topics = file("topics.yaml", "topics: [{name: new}, {name: t, partitions: 9, configs: {retention.ms: 1h}}]");
     let directory = "AAAAAAAAAAAAAAAAAAAABw";
     file("meta.properties", &format!("version=1\nnode.id=2\ndirectory.id={directory}\n"));
     let controller = format!(
@@ -313,7 +316,7 @@ async fn no_tools_dry_run_sends_a_change() {
 
     proxy.turn(Mood::Record);
     for change in CHANGES {
-        let line = change.replace("PLAN", &plan).replace("CONTROLLER", &controller).replace("DIRECTORY", &voter);
+        let line = change.replace("TOPICS", &topics).replace("PLAN", &plan).replace("CONTROLLER", &controller).replace("DIRECTORY", &voter);
         let (is_done, output) = run(&format!("{line} --dry-run")).await;
         assert!(is_done || output.contains("No Authorizer is configured"), "{line}: {output}");
         let requests = proxy.take_requests();
