@@ -30,7 +30,6 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
 /// The files of the product that may call `current_exe`, which on macOS can be a link with a tool's name.
 const MAY_CALL_CURRENT_EXE: &[(&str, &str)] = &[
     ("crates/simulator", "it is built only for Linux"),
-    ("crates/tools/src/links.rs", "it was started as ottla"),
     ("crates/tools/src/quickstart", "it was started as ottla"),
     ("crates/wire/src/common/process.rs", "it follows the link, and all others call it"),
     ("src/launcher.rs", "it follows the link itself, because it has no library"),

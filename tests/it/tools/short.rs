@@ -165,7 +165,7 @@ async fn a_line_that_worked_does_what_it_did() {
             assert!(ours.0 && ours == kafkas, "{line}");
         }
     }
-    fails(call("ottla topics --list"), "--bootstrap-server must be specified").await;
+    fails(call("kafka-topics --list"), "--bootstrap-server must be specified").await;
     assert!(!call(&format!("kafka-topics delete t --bootstrap-server {}", broker.address)).output().await.status.success());
     assert_eq!(says(&broker, "topics").await, "t\n");
 }

@@ -61,7 +61,6 @@ async fn the_timeout_of_a_call_limits_its_first_connection() {
 async fn addresses_are_hosts_and_ports() {
     assert_eq!(
         listing("localhost").await,
-        "! kafka-topics: Invalid url in bootstrap.servers: localhost; addresses are HOST:PORT, as in localhost:9092, with commas between \
-         them\nexit code 1\n"
+        "! kafka-topics: Invalid url in bootstrap.servers: localhost; expected a comma-separated list of HOST:PORT, such as localhost:9092\nexit code 1\n"
     );
 }
