@@ -30,7 +30,7 @@ pub const JSON_SCHEMA_CONSUMER: Tool = Tool {
 pub const JSON_SCHEMA_PRODUCER: Tool = Tool {
     name: "kafka-json-schema-console-producer",
     parser: Parser::Jopt,
-    command: || producer("kafka-json-schema-console-producer", "Send lines that fit a JSON Schema", "json"),
+    command: || producer("kafka-json-schema-console-producer", "Send lines of JSON as JSON Schema records", "json"),
     run: |session, options| console_producer::run(session, options, Some(SchemaType::Json)),
 };
 

@@ -246,7 +246,7 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
         if dry_run {
             return preview(session, id, registered.is_some(), broker, &state);
         }
-        if !session.confirm(&format!("Forget broker {id}{state}?"), false)? {
+        if !session.confirm(&format!("Unregister broker {id}{state}?"), false)? {
             return Ok(Exit::FAILURE);
         }
     } else if dry_run || is_forced {
@@ -311,7 +311,7 @@ async fn list_endpoints(session: &mut Session, admin: &Admin, fenced: bool) -> a
             return Ok(Exit::SUCCESS);
         }
         let text = "brokers older than Kafka 4.0 do not report fenced brokers";
-        return Err(Failure::new(text).advise("leave --include-fenced-brokers out").into());
+        return Err(Failure::new(text).advise("remove --include-fenced-brokers").into());
     }
     let cluster = match admin.describe_cluster(fenced).await {
         Ok(cluster) => cluster,

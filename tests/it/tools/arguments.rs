@@ -65,7 +65,7 @@ async fn mistakes_are_one_line_and_a_pointer_to_the_help() {
 #[tokio::test]
 async fn old_tutorials_lead_on() {
     let old = call("kafka-topics --list --zookeeper localhost:2181").transcript().await;
-    assert!(old.contains("in place of --zookeeper, name a broker: --bootstrap-server localhost:9092\n"), "{old}");
+    assert!(old.contains("replace --zookeeper with --bootstrap-server localhost:9092\n"), "{old}");
     let renamed = call("kafka-console-producer --broker-list localhost:1 --topic t --max-block-ms 300").transcript().await;
     assert!(renamed.contains("! kafka-console-producer: --broker-list is now called --bootstrap-server\n"), "{renamed}");
     assert!(renamed.contains("could not connect to localhost:1"), "{renamed}");

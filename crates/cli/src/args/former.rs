@@ -31,7 +31,7 @@ const FORMER: &[(&str, Fate)] = &[
     ("num-fetch-threads", Fate::NoEffect { had_value: true, because: "the consumer manages fetching itself" }),
     ("queue-size", Fate::NoEffect { had_value: true, because: "use --batch-size and --max-memory-bytes to control batching" }),
     ("queue-enqueuetimeout-ms", Fate::NoEffect { had_value: true, because: "use --max-block-ms to limit the wait for buffer space" }),
-    ("old-producer", Fate::Gone("Kafka no longer has that producer; leave --old-producer out")),
+    ("old-producer", Fate::Gone("Kafka no longer has that producer; remove --old-producer")),
     ("blacklist", Fate::Gone("use --include with a pattern that excludes the topic, such as --include '(?!NAME$).*'")),
     (
         "delete-consumer-offsets",
@@ -63,7 +63,7 @@ pub(super) fn read<'a>(command: &'a Command, name: &str, attached: Option<&str>,
         let host = attached.or(next).and_then(|address| address.split([':', ',', '/']).next());
         let host = host.filter(|host| matches!(*host, "localhost" | "127.0.0.1")).unwrap_or("HOST");
         return Err(Usage(format!(
-            "Kafka no longer uses ZooKeeper; in place of --zookeeper, name a broker: --bootstrap-server {host}:9092"
+            "Kafka no longer uses ZooKeeper; replace --zookeeper with --bootstrap-server {host}:9092"
         )));
     }
     let Some((_, fate)) = FORMER.iter().find(|(former, _)| *former == name) else { return Ok(None) };

@@ -105,7 +105,7 @@ fn flags_of_earlier_releases_name_their_successors() {
     assert_eq!(read("--threads=5 --list").unwrap().0, "--list");
     assert_eq!(
         rewritten("--list --zookeeper localhost:2181"),
-        Err("Kafka no longer uses ZooKeeper; in place of --zookeeper, name a broker: --bootstrap-server localhost:9092".into())
+        Err("Kafka no longer uses ZooKeeper; replace --zookeeper with --bootstrap-server localhost:9092".into())
     );
     assert!(rewritten("--zookeeper=zk1:2181,zk2:2181/kafka").unwrap_err().ends_with("--bootstrap-server HOST:9092"));
     assert!(rewritten("--blacklist t").unwrap_err().starts_with("--blacklist no longer exists: use --include"));

@@ -152,7 +152,7 @@ async fn continuously(
 ) -> anyhow::Result<Exit> {
     survey.look(admin, &throttles).await?;
     let what = if request.is_leaders_only { "leaders" } else { "replicas and leaders" };
-    if !session.confirm(&format!("Move {what} whenever that is needed, without another question?"), true)? {
+    if !session.confirm(&format!("Move {what} whenever needed, without asking again?"), true)? {
         return Ok(Exit::FAILURE);
     }
     // An election of nothing shows a missing right now, and not in the night when a broker dies.

@@ -31,7 +31,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: 
         } else if admin.describe_cluster(false).await?.brokers.iter().all(|controller| controller.id != id) {
             return Err(Failure::new(format!("controller {id} is not registered")).into());
         }
-    } else if session.confirm(&format!("Forget controller {id}?"), false)? {
+    } else if session.confirm(&format!("Unregister controller {id}?"), false)? {
         admin.unregister_controller(id).await.map_err(named)?;
     } else {
         return Ok(Exit::FAILURE);

@@ -126,7 +126,7 @@ async fn check_names(session: &mut Session, admin: &Admin, type_: EntityType, na
             return Err(failure.advise(format!("did you mean '{near}'?")).into());
         }
         session.warn(format_args!("{name} is not a Kafka config; did you mean '{near}'?"));
-        if !session.confirm(&format!("Set {name} all the same?"), false)? {
+        if !session.confirm(&format!("Set {name} anyway?"), false)? {
             return Err(Failure::new("nothing was changed").into());
         }
     }

@@ -107,7 +107,7 @@ fn local_cluster(dir: &Path, count: i32) -> anyhow::Result<Vec<Node>> {
     }
     let data = |id: i32| dir.join(format!("node-{id}/data"));
     if let Some(other) = (count + 1..=MAX_NODES).map(data).chain([dir.join("meta.properties")]).find(|path| path.exists()) {
-        return Err(Failure::new(format!("{} belongs to another cluster", other.display())).advise("name a new directory").into());
+        return Err(Failure::new(format!("{} belongs to another cluster", other.display())).advise("specify a new directory").into());
     }
     Ok((1..=count)
         .map(|id| Node { id, is_broker: true, log_dirs: vec![data(id)], metadata_log_dir: data(id), quorum: Quorum::Static })

@@ -110,7 +110,7 @@ fn confirm(
             writeln!(session.err, "  {topic}")?;
         }
     }
-    session.confirm("Go on?", all)
+    session.confirm("Continue?", all)
 }
 
 async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Result<()> {

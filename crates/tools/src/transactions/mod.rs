@@ -418,7 +418,7 @@ async fn abort(
     if options.has("dry-run") {
         return would(session, &what, "aborted");
     }
-    if !session.confirm(&format!("Abort {what}, whatever its coordinator knows of it?"), false)? {
+    if !session.confirm(&format!("Abort {what}, regardless of its coordinator's state?"), false)? {
         return Ok(Exit::FAILURE);
     }
     let spec = AbortTransactionSpec { topic_partition, producer_id, producer_epoch, coordinator_epoch };
@@ -455,7 +455,7 @@ async fn force_terminate(session: &mut Session, options: &Options, admin: &Admin
             return would(session, &format!("{what}, which is {},", found.state.name()), "ended");
         }
     }
-    if !session.confirm(&format!("End {what} and shut its producer out?"), false)? {
+    if !session.confirm(&format!("End {what} and fence its producer?"), false)? {
         return Ok(Exit::FAILURE);
     }
     let ending = admin.force_terminate_transaction(id);
