@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn other_tokens_are_refused() {
         assert_eq!(parse("%v\\n"), Err("unknown token %v; the value is %s".to_owned()));
-        assert!(parse("%q").unwrap_err().starts_with("unknown token %q; there are %t, %p"));
+        assert!(parse("%q").unwrap_err().starts_with("unknown token %q; use %t, %p"));
         assert!(parse("%").unwrap_err().starts_with("the template ends with a single %"));
         assert!(parse("%ü").unwrap_err().starts_with("unknown token %ü"));
     }
