@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::config::address_map::AddressMap;
+use crate::address_map::AddressMap;
 use crate::security::internal::lacks_mechanism;
 use crate::security::sasl::SaslClient;
 use crate::security::security_protocol::SecurityProtocol;

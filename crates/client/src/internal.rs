@@ -3,15 +3,16 @@
 
 use std::sync::Arc;
 
+pub use crate::address_map::AddressMap;
 pub use crate::admin::group_offsets::offsets_of_groups;
 pub use crate::admin::streams_groups::{StreamsGroupDetails, streams_group_details};
 use crate::admin::{AclBinding, Admin};
 use crate::cluster::Cluster;
 pub use crate::committed::offset_commit_topics_by_id;
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
-pub use crate::config::address_map::{AddressMap, CONNECT_TO, CONNECT_TO_OVERRIDES};
 pub use crate::config::bootstrap::with_default_port;
 pub use crate::config::choices::properties;
+pub use crate::config::connect_to::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 pub use crate::config::is_property_of;
 pub use crate::conn::login::prepare as prepare_login;
 use crate::conn::{ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};

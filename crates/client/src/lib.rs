@@ -39,6 +39,7 @@
 //! Invariant: no async function here blocks its thread, or holds a lock of the standard library
 //! over an `await`.
 
+mod address_map;
 pub mod admin;
 mod boxed;
 pub mod cluster;

@@ -11,9 +11,9 @@
 //! Source: `ConfigDef`, `CommonClientConfigs`, `ProducerConfig`; KIP-1147 for the order of the
 //! sources; KIP-421 for providers.
 
-pub(crate) mod address_map;
 pub(crate) mod bootstrap;
 pub(crate) mod choices;
+pub(crate) mod connect_to;
 mod definitions;
 mod providers;
 mod rules;
@@ -24,10 +24,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use address_map::{AddressMap, CONNECT_TO, CONNECT_TO_OVERRIDES};
 pub use bootstrap::BootstrapServer;
+use connect_to::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 use value::{Value, parse, parse_type};
 
+use crate::address_map::AddressMap;
 use crate::common::properties::BEYOND_KAFKA;
 use crate::common::suggest;
 use crate::credentials::Credentials;

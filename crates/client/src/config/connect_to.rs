@@ -1,24 +1,15 @@
-//! The property `connect.to`, which maps advertised addresses to those at which the brokers are
-//! reachable, such as forwarded ports.
-//!
-//! Invariant: a mapping changes only where the socket connects. TLS, Kerberos and the metadata keep
-//! the advertised name.
+//! Parses the property `connect.to`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{BootstrapServer, ConfigError};
+use crate::address_map::AddressMap;
 
 /// The property with `ADVERTISED=ACTUAL` pairs, separated by commas.
 pub const CONNECT_TO: &str = "connect.to";
 /// Carries the pairs of `--connect-to`, which replace only those of [`CONNECT_TO`] for the same address.
 pub const CONNECT_TO_OVERRIDES: &str = "connect.to.overrides";
-
-type Address = (String, u16);
-
-/// The actual address for each advertised one. Host names are in lower case.
-#[derive(Clone, Debug, Default)]
-pub struct AddressMap(Arc<BTreeMap<Address, Address>>);
 
 impl AddressMap {
     /// Parses pairs that are separated by commas.
@@ -44,22 +35,5 @@ impl AddressMap {
             all.extend(Arc::unwrap_or_clone(map.0));
         }
         Ok(AddressMap(Arc::new(all)))
-    }
-
-    /// Returns the actual address, or `None` if this one is not mapped.
-    pub(crate) fn get(&self, host: &str, port: i32) -> Option<&Address> {
-        self.0.get(&(host.to_ascii_lowercase(), u16::try_from(port).ok()?))
-    }
-
-    /// Returns the address to which the socket connects.
-    pub(crate) fn actual(&self, server: &Address) -> Address {
-        self.get(&server.0, server.1.into()).unwrap_or(server).clone()
-    }
-
-    /// Returns the advertised address for a bootstrap server that is given by its forwarded port,
-    /// because the broker's certificate and Kerberos principal have that name.
-    pub(crate) fn advertised(&self, server: Address) -> Address {
-        let found = self.0.iter().find(|(_, (host, port))| host.eq_ignore_ascii_case(&server.0) && *port == server.1);
-        found.map_or(server, |(advertised, _)| advertised.clone())
     }
 }
