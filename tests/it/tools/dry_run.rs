@@ -257,7 +257,7 @@ fn changes(request: &Recorded) -> bool {
     let api = Api::from_code(request.api_key).expect("a known API");
     let name = api.name();
     let reads = name.starts_with("Describe") || name.starts_with("List") || name.ends_with("Describe");
-    if reads || matches!(api, Api::ApiVersions | Api::Metadata | Api::FindCoordinator | Api::OffsetFetch) {
+    if reads || matches!(api, Api::ApiVersions | Api::Metadata | Api::FindCoordinator | Api::OffsetFetch | Api::Fetch) {
         return false;
     }
     let entry = MESSAGES.iter().find(|entry| entry.name == format!("{name}Request")).expect("a request");

@@ -62,9 +62,7 @@ pub(super) fn read<'a>(command: &'a Command, name: &str, attached: Option<&str>,
         // for both.
         let host = attached.or(next).and_then(|address| address.split([':', ',', '/']).next());
         let host = host.filter(|host| matches!(*host, "localhost" | "127.0.0.1")).unwrap_or("HOST");
-        return Err(Usage(format!(
-            "Kafka no longer uses ZooKeeper; replace --zookeeper with --bootstrap-server {host}:9092"
-        )));
+        return Err(Usage(format!("Kafka no longer uses ZooKeeper; replace --zookeeper with --bootstrap-server {host}:9092")));
     }
     let Some((_, fate)) = FORMER.iter().find(|(former, _)| *former == name) else { return Ok(None) };
     Ok(match *fate {

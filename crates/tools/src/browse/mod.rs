@@ -50,7 +50,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const REFUSED: [&str; 2] = ["output", "yes"];
 
 pub(super) fn command() -> Command {
-    let command = args::command("browse", "Look through topics, records and groups by keyboard")
+    let command = args::command("browse", "Browse topics, records and groups in the terminal")
         .args([
             Arg::new("topic").value_name("TOPIC").value_hint(ValueHint::Other).help("Begin with the records of this topic"),
             value("isolation-level", "LEVEL", "read_committed hides aborted and open transactions [default: read_uncommitted]")
@@ -58,7 +58,7 @@ pub(super) fn command() -> Command {
         ])
         .args(connection_args())
         .args(schema_registry::args())
-        .arg(args::wait_limit("The most time to wait for a broker, and for each call [default: 10000]").help_heading("Connection"))
+        .arg(args::wait_limit("Timeout for connecting and for each request [default: 10000]").help_heading("Connection"))
         .after_help(
             "It joins no group and changes nothing. Press ? for the keys.\n\n\
              Examples:\n  \

@@ -20,7 +20,7 @@ pub(crate) fn command() -> Command {
              of Apache Kafka's tool. A reset only previews the new offsets unless you add --execute.",
         )
         .args(connection_args())
-        .arg(value("timeout", "MS", "The most time a call may take, in milliseconds [default: 30000]").help_heading("Connection"))
+        .arg(value("timeout", "MS", "Timeout for each request [default: 30000]").help_heading("Connection"))
         .next_help_heading("Actions")
         .args([
             flag("list", "List the groups"),
@@ -55,8 +55,8 @@ pub(crate) fn command() -> Command {
                 "Print each group's status in a pipe too, instead of Kafka's columns, and add it to JSON. This includes share groups \
                  and streams groups. The other options of this section imply it",
             ),
-            value("max", "N", "Exit with 1 if a group's lag exceeds N").long_help(
-                "Exit with 1 if a group's total lag exceeds N records, and with 3 if the lag cannot be determined. Records that were \
+            value("max", "RECORDS", "Exit with 1 if a group's lag is higher").long_help(
+                "Exit with 1 if a group's total lag exceeds this number, and with 3 if the lag cannot be determined. Records that were \
                  deleted unread count as lag",
             ),
             value("max-age", "DURATION", "Exit with 1 if an unread record is older")

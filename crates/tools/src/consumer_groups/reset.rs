@@ -82,9 +82,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         }
         new_offsets.insert(id, offsets);
     }
-    if !options.has("export") || execute {
-        reset_warnings(admin, existing).await.iter().for_each(|warning| session.warn(warning));
-    }
+    // The commit of this reset must not count as one of the application.
+    let warnings = if execute || !options.has("export") { reset_warnings(admin, existing).await } else { Vec::new() };
     if execute && !session.compat() {
         check_whole(options, exit, new_offsets.len())?;
         for (done, (id, offsets)) in new_offsets.iter().enumerate() {
@@ -96,6 +95,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         }
     }
     let printed = old_offsets.print(session, options, &new_offsets, resets::reset_plain);
+    warnings.iter().for_each(|warning| session.warn(warning));
     old_offsets.explain(session, options, &new_offsets, execute);
     if !execute && !options.has("dry-run") && !new_offsets.is_empty() && !session.prints_kafkas_notices() {
         session.warn("this is a dry run; add --execute to change the offsets");

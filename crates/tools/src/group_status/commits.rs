@@ -39,7 +39,7 @@ impl Commits {
         self.checked_ms = Some(now_ms);
     }
 
-    /// Returns whether the offsets topic can have news. It is not read again for an abandoned group.
+    /// Returns whether to read the offsets topic again, which is not done for an abandoned group.
     pub(super) fn needs_check(&self, now_ms: i64) -> bool {
         let was_recent = |checked: i64| self.last_ms().is_some_and(|last| checked - last < 60 * self.timeout_ms());
         self.checked_ms.is_none_or(|checked| now_ms - checked >= RECHECK_MS && was_recent(checked))

@@ -130,7 +130,7 @@ impl GroupStatus {
     }
 
     /// Returns the status in one topic, if the group reads it.
-    pub fn for_topic(&self, topic: &str) -> Option<GroupStatus> {
+    pub(crate) fn for_topic(&self, topic: &str) -> Option<GroupStatus> {
         let mut group = self.reads(topic).then(|| self.clone())?;
         group.retain_topics(&[topic].into());
         Some(group)

@@ -76,7 +76,7 @@ pub(super) enum Pairs {
 }
 
 /// The names of values that are always the user's own number or text.
-const FREE_VALUES: &str = "BYTES CONDITION DAYS DURATION FILTER HMAC KEY MB MINUTES MS NAME:REGEX NAME:VALUE PATTERN PORT RECORDS/S REGEX REGEXES SECONDS TEMPLATE TEXT TIME";
+const FREE_VALUES: &str = "BYTES CONDITION DAYS DURATION FILTER HMAC KEY MB MINUTES MS NAME:REGEX NAME:VALUE PATTERN PORT RECORDS RECORDS/S REGEX REGEXES SECONDS TEMPLATE TEXT TIME";
 
 /// Further arguments of that kind.
 const FREE_ARGUMENTS: &str = "accept-loss add-topic before-offset cluster-id coordinator-epoch delegation-token group-instance-id initial-controllers \
