@@ -27,7 +27,7 @@ async fn verbose_prints_metadata_above_each_value() {
 #[tokio::test]
 async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
     let broker = Broker::start();
-    broker.connect().create_topic("t", 2);
+    broker.connect().create_topic_with("t", 2, &[("retention.ms", "-1")]);
     let send = |lines: &str| done(at(&broker, "ottla produce t -f %p,%T,%k,%s --reader-property null.marker=-").input(lines.as_bytes()));
     send("0,9,a,old\n0,1,b,old\n0,1,c,old\n0,1,a,new\n0,1,b,-\n0,1,-,x\n1,1,moved,old\n0,2,moved,-\n").await;
     assert_eq!(done(at(&broker, "kafka-console-consumer --topic t --latest")).await, "c\told\na\tnew\n");
@@ -38,6 +38,11 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
     assert_eq!(done(at(&broker, "ottla consume t --latest --latest-memory 1")).await, "c\told\na\tagain\n");
     send(&(0..5000).map(|key| format!("0,1,{key},v\n")).collect::<String>()).await;
     refused(at(&broker, "ottla consume t --latest --latest-memory 1"), "more than 1 MB").await;
+    // The newest value is in each partition in turn, and before the last one stands a later record.
+    for (records, value) in [("0,10,k,one\n", "one"), ("1,1700000000000,later,x\n1,11,k,two\n", "two")] {
+        send(records).await;
+        assert_eq!(done(at(&broker, "ottla consume t --latest -k k --to 2020-01-01")).await, format!("k\t{value}\n"));
+    }
 }
 
 #[tokio::test]

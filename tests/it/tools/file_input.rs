@@ -97,6 +97,8 @@ async fn csv_is_read_as_spreadsheets_save_it() {
     assert_ends(&csv(&clean.chars().map(|letter| letter as u8).collect::<Vec<_>>()).await, "line 2 is not UTF-8", records);
     assert_ends(&csv(format!("Towns, 2026;\n{}", clean.replace(',', ";")).as_bytes()).await, "skipped the title on line 1", records);
     assert_ends(&csv(b"zip\nTotal\n").await, "line 2 looks like a row of totals", r#"Total={"zip":"Total"}|"#);
+    assert_ends(&sent(&broker, "--input csv", "Towns\na,b \n 1 , 2 \n").await, "skipped the title", r#"={"a":" 1 ","b":"2"}|"#);
+    assert_eq!(sent(&broker, "--input csv --header-line 1", "name\nDoe, Jane\n").await, r#"={"name":"Doe, Jane"}|"#);
     assert_eq!(sent(&broker, "--input csv --header-line 2", "by,me\r\nn\r\na;b\r\n").await, r#"={"n":"a;b"}|"#);
     for (input, error) in [
         ("a,b\r\n\r\n1,\"x\r\n2,y\r\n", "line 3, column 2: unclosed"),
@@ -107,6 +109,10 @@ async fn csv_is_read_as_spreadsheets_save_it() {
         ("a,a\n1,2\n", "line 1: two columns are named 'a'"),
         ("a,,c\n1,2,3\n", "line 2 has a value in column 2"),
         ("1,x\n2,y\n", "line 1 looks like data"),
+        (",city\nalice,Bonn\nbob,Ulm\n", "cannot tell whether line 1 is a title"),
+        ("name\nSmith, John\nDoe, Jane\n", "cannot tell whether line 1 is a title"),
+        ("id;tags;note\n1;a,b,c\n2;d,e,f\n", "cannot tell whether line 1 is a title"),
+        ("a, b;c, d\nA, B;1,5\n", "cannot tell whether ',' or ';'"),
         ("a,b;c\n1,2;3\n", "cannot tell whether ',' or ';'"),
     ] {
         assert_ends(&sent(&broker, "--input csv", input).await, error, "failed ");

@@ -221,7 +221,7 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
     // The first ACL on the cluster denies its log directories to everybody else.
     done(at(&broker, "ottla acls allow admin all cluster")).await;
     shows(&[r" 0 +3 +- +\w+ ago +ok", "up to 3 records, last write"]).await;
-    (0..50).for_each(|index| _ = broker.connect().create_topic(&format!("t{index}"), 1));
+    (0..50).for_each(|index| broker.connect().create_topic(&format!("t{index}"), 1));
     shows(&["ISR  STATE", "describe at most 50 topics"]).await;
 }
 

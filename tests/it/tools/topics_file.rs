@@ -86,6 +86,7 @@ async fn an_error_names_its_line_and_nothing_is_changed() {
         }
     }
     refused(topics(&broker, "apply - --execute").input(br#"{"topics": [{"name": null}]}"#), "null is not allowed").await;
+    refused(topics(&broker, "apply - --execute").input(b"topics:\n- name: t\n  configs:\n"), "has no value").await;
     assert_eq!(done(topics(&broker, "list")).await, "t\n");
 }
 

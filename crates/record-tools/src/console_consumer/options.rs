@@ -149,6 +149,8 @@ pub(super) struct Request {
     pub(super) exit_at_end: bool,
     /// With `--latest`, its memory limit in bytes.
     pub(super) latest_limit: Option<usize>,
+    /// `--latest` reads past `--to` and skips newer records, because timestamps can be out of order.
+    pub(super) latest_before: Option<i64>,
     /// Whether to explain the output on standard error. Scripts for Kafka's tool do not expect that.
     pub(super) wants_notices: bool,
     /// Whether records may be left out for their content.
@@ -266,7 +268,9 @@ impl Request {
         let has_schema = options.has("key-schema") || (confluents.is_some() && formatter.deserializers()[0].is_none());
         let partitions = match (listed, &search.key) {
             (Some(listed), _) => Choice::Listed(listed),
-            (None, Some(key)) if !(by_group || has_schema || options.has("all-partitions")) => Choice::OfKey(key.bytes.clone()),
+            (None, Some(key)) if !(by_group || has_schema || options.has("all-partitions") || latest_limit.is_some()) => {
+                Choice::OfKey(key.bytes.clone())
+            }
             (None, _) => Choice::All,
         };
         let is_watched = session.terminals.stdout && !session.compat() && !session.quiet();
@@ -279,10 +283,11 @@ impl Request {
             partitions,
             by_group,
             start,
-            to,
+            to: to.filter(|_| latest_limit.is_none()),
             end_offset: range.and_then(|range| range.end),
             is_search: leaves_out.is_some(),
-            exit_at_end: options.has("exit-at-end") || (latest_limit.is_some() && to.is_none()),
+            exit_at_end: options.has("exit-at-end") || latest_limit.is_some(),
+            latest_before: to,
             latest_limit,
             wants_notices: (options.is_short() || session.terminals.stderr) && !session.quiet() && !session.compat(),
             max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),

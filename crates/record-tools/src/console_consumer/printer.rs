@@ -63,7 +63,7 @@ impl<'a> Printer<'a> {
             progress: Progress::new(session, request.is_search || request.latest_limit.is_some()),
             count: 0,
             transactions: Transactions::default(),
-            times: from..request.to.unwrap_or(i64::MAX),
+            times: from..request.to.or(request.latest_before).unwrap_or(i64::MAX),
             first_offset: if let Start::AtLeast(first) = request.start { first } else { i64::MIN },
             buffer: Vec::with_capacity(2 * BUFFER),
             knows_of_deletions: session.quiet() || !request.formatter.hides_deletions(),

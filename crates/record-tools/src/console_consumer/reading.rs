@@ -316,7 +316,7 @@ impl<'a> Reading<'a> {
         };
         if LATEST {
             self.printer.progress.scan();
-            if let Some(latest) = self.latest.as_mut().filter(|_| self.request.to.is_none_or(|to| record.timestamp < to)) {
+            if let Some(latest) = self.latest.as_mut().filter(|_| self.request.latest_before.is_none_or(|to| record.timestamp < to)) {
                 outcome.end = latest.add(topic_partition, &to_print).err().map(End::Failed);
             }
             return;

@@ -160,7 +160,7 @@ pub(crate) fn command() -> Command {
             optional_value("compression-codec", "CODEC", "Compress with gzip, snappy, lz4, zstd or none")
                 .long_help("Compress with gzip, snappy, lz4, zstd or none. Without a value, gzip is used (compression.type)"),
             value("batch-size", "BYTES", "Maximum batch size per partition (batch.size)"),
-            value("timeout", "MS", "Time to wait for a batch to fill (linger.ms)"),
+            value("timeout", "MS", "Time to wait for a batch to fill (linger.ms)").long_help("Time to wait for a batch to fill, in milliseconds (linger.ms). A duration with a unit, such as 5s, limits the wait for the cluster instead (max.block.ms)"),
             value("message-send-max-retries", "N", "Number of retries for a failed request (retries)"),
             value("retry-backoff-ms", "MS", "Delay between retries (retry.backoff.ms)"),
             value("request-timeout-ms", "MS", "Request timeout (request.timeout.ms)"),

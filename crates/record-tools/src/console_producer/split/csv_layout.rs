@@ -24,6 +24,8 @@ pub(super) struct Layout {
     pub(super) separator: u8,
     /// The number of non-blank rows above the header.
     pub(super) title_rows: usize,
+    /// Whether the first of them could as well be the header.
+    is_ambiguous: bool,
 }
 
 pub(super) fn reader<R: Read>(input: R, separator: u8) -> Reader<R> {
@@ -48,6 +50,10 @@ pub(super) fn detect(stream: &mut Stream, settings: Settings, key_field: Option<
     while settings.header_line.is_some_and(|line| stream.line < line) && stream.peek(0)?.is_some() {
         stream.consume(1);
     }
+    while matches!(stream.peek(0)?, Some(b'\r' | b'\n')) {
+        stream.consume(1);
+    }
+    let first_line = stream.line;
     let sample = sample(stream)?;
     let candidates = settings.separator.or(declared).map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
     let may_be_title = |row: &ByteRecord| {
@@ -56,13 +62,19 @@ pub(super) fn detect(stream: &mut Stream, settings: Settings, key_field: Option<
     let mut layouts: Vec<_> = candidates.iter().filter_map(|separator| score(sample, *separator, &may_be_title)).collect();
     layouts.sort_by_key(|(score, _)| Reverse(*score));
     match layouts[..] {
-        [(best, one), (second, other), ..] if best == second => {
+        [(best, one), (second, other), ..] if best.0 == second.0 => {
             let [one, other] = [one, other].map(|layout| layout.separator.escape_ascii());
             bail!("cannot tell whether '{one}' or '{other}' separates the columns; choose one with --delimiter")
         }
+        [(_, layout), ..] if layout.is_ambiguous && key_field.is_none() => {
+            bail!("cannot tell whether line {first_line} is a title or the header; set the header's line with --header-line")
+        }
         [(_, layout), ..] => Ok(layout),
-        // The file has a single column.
-        [] => Ok(Layout { separator: candidates[0], title_rows: 0 }),
+        // The file has a single column. If the user has confirmed that header, cells may have commas.
+        [] => {
+            let unused = candidates.iter().find(|separator| settings.header_line.is_some() && !sample.contains(separator));
+            Ok(Layout { separator: *unused.unwrap_or(&candidates[0]), title_rows: 0, is_ambiguous: false })
+        }
     }
 }
 
@@ -90,5 +102,15 @@ fn score(sample: &[u8], separator: u8, may_be_title: &dyn Fn(&ByteRecord) -> boo
     let matching = table.iter().filter(|row| row.len() == width).count();
     // A single column in which some cells contain the separator is not a title above a table.
     let is_table = title_rows == 0 || (matching > 1 && 2 * matching > table.len());
-    (width > 1 && is_table).then_some(((matching, width), Layout { separator, title_rows }))
+    let is_ambiguous = title_rows > 0 && !is_clearly_title(&rows[0], table);
+    (width > 1 && is_table).then_some(((matching, width), Layout { separator, title_rows, is_ambiguous }))
+}
+
+/// Spreadsheets pad a title with separators. Otherwise the next row must differ from the data below
+/// it, as column names without digits do.
+fn is_clearly_title(title: &ByteRecord, table: &[ByteRecord]) -> bool {
+    let first_filled = |row: &ByteRecord| row.iter().position(|cell| !cell.trim_ascii().is_empty());
+    let has_digits = |row: &ByteRecord| row.as_slice().iter().any(u8::is_ascii_digit);
+    let is_padded = title.len() > 1 && first_filled(title) <= first_filled(&table[0]);
+    is_padded || (!has_digits(&table[0]) && table[1..].iter().all(has_digits))
 }

@@ -18,8 +18,12 @@ use crate::exit::excerpt;
 pub(super) fn split(stream: &mut Stream, settings: Settings, key_field: Option<&str>, schema: Option<&dyn Schema>) -> anyhow::Result<()> {
     stream.size_advice = "check for an unclosed quote, or raise the limit with --command-property";
     let layout = csv_layout::detect(stream, settings, key_field)?;
-    let mut rows =
-        Rows { reader: csv_layout::reader(stream, layout.separator), parsed: ByteRecord::new(), trims: true, has_trimmed: false };
+    let mut rows = Rows {
+        reader: csv_layout::reader(stream, layout.separator),
+        parsed: ByteRecord::new(),
+        trimmed_columns: Vec::new(),
+        is_past_header: false,
+    };
     let mut cells = StringRecord::new();
     for _ in 0..layout.title_rows {
         let line = rows.next(&mut cells)?.unwrap_or_default();
@@ -28,8 +32,11 @@ pub(super) fn split(stream: &mut Stream, settings: Settings, key_field: Option<&
     let Some(line) = rows.next(&mut cells)? else {
         return settings.header_line.map_or(Ok(()), |line| Err(anyhow::anyhow!("the input ends before --header-line {line}")));
     };
-    // Spaces belong to a cell, unless the header shows that the file is padded with them.
-    rows.trims = rows.has_trimmed;
+    rows.is_past_header = true;
+    if layout.title_rows > 0 {
+        let names = excerpt(cells.iter().collect::<Vec<_>>().join(", "));
+        rows.push(Item::Warning(format!("using line {line} as the header ({names}); --header-line selects another")));
+    }
     let header = Header::new(&cells, line, settings, key_field, schema)?;
     let mut totals_line = None;
     while let Some(line) = rows.next(&mut cells)? {
@@ -50,9 +57,9 @@ pub(super) fn split(stream: &mut Stream, settings: Settings, key_field: Option<&
 struct Rows<'a> {
     reader: Reader<&'a mut Stream>,
     parsed: ByteRecord,
-    /// Whether to remove the spaces around unquoted cells, and whether the last row had any.
-    trims: bool,
-    has_trimmed: bool,
+    /// Spaces belong to a cell, unless the header shows that its column is padded with them.
+    trimmed_columns: Vec<bool>,
+    is_past_header: bool,
 }
 
 impl Rows<'_> {
@@ -79,13 +86,17 @@ impl Rows<'_> {
             stream.text(length);
             let mut raw = &stream.pending()[..length];
             cells.clear();
-            self.has_trimmed = false;
-            for (column, cell) in (1..).zip(&self.parsed) {
+            if !self.is_past_header {
+                self.trimmed_columns.clear();
+            }
+            for (column, cell) in (1_usize..).zip(&self.parsed) {
                 let is_quoted = raw.starts_with(b"\"");
                 let invalid = || format!("line {line}, column {column}: unclosed or misplaced quote; write a quote inside a cell as \"\"");
                 let cell = text::decode(checked(cell, &mut raw).with_context(invalid)?);
-                let kept = if self.trims && !is_quoted { cell.trim() } else { &cell };
-                self.has_trimmed |= kept.len() < cell.len();
+                if !self.is_past_header {
+                    self.trimmed_columns.push(!is_quoted && cell.trim().len() < cell.len());
+                }
+                let kept = if self.trimmed_columns.get(column - 1) == Some(&true) && !is_quoted { cell.trim() } else { &cell };
                 if kept.starts_with('"') && !is_quoted {
                     bail!("line {line}, column {column}: remove the space before the opening quote");
                 }

@@ -55,8 +55,10 @@ struct RawTopic {
     #[serde(default, deserialize_with = "present")]
     replication_factor: Option<Spanned<String>>,
     #[serde(default, deserialize_with = "present")]
-    configs: Option<BTreeMap<String, Spanned<Option<String>>>>,
+    configs: Option<Option<RawConfigs>>,
 }
+
+type RawConfigs = BTreeMap<String, Spanned<Option<String>>>;
 
 /// Distinguishes a key without a value from a missing key.
 fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
@@ -124,6 +126,10 @@ fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
         let failure = Failure::new(format!("invalid topic name '{}'", excerpt(&name)));
         return Err(at_line(path, line, failure.advise("use 1 to 249 letters, digits, '.', '_' or '-'")));
     }
+    if matches!(raw.configs, Some(None)) {
+        let failure = Failure::new(format!("'configs' of topic '{name}' has no value"));
+        return Err(at_line(path, line, failure.advise("write 'configs: {}' to remove all overrides, or omit the key to keep them")));
+    }
     let config = |(name, value): (String, Spanned<Option<String>>)| {
         let line = value.defined.line();
         let missing = || Failure::new(format!("{} has no value", excerpt(&name))).advise("set one, or remove the key");
@@ -135,7 +141,7 @@ fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
         line,
         partitions: raw.partitions.map(|text| positive(path, "partitions", &text, i32::MAX)).transpose()?,
         replication_factor: raw.replication_factor.map(|text| positive(path, "replicationFactor", &text, i16::MAX)).transpose()?,
-        configs: raw.configs.map(|configs| configs.into_iter().map(config).collect()).transpose()?,
+        configs: raw.configs.flatten().map(|configs| configs.into_iter().map(config).collect()).transpose()?,
     })
 }
 
