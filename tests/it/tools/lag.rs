@@ -60,6 +60,7 @@ async fn deleted_records_are_reported_and_a_pipe_keeps_kafkas_lag() {
     }
     assert_eq!(done(at(&broker, "ottla lag")).await, done(at(&broker, "kafka-consumer-groups|--describe|--group|g")).await);
     assert!(outcome(&broker, "ottla lag").await.1.contains("up to 5 records were deleted"));
+    Screen::start(at(&broker, "ottla lag|--watch|--status|--output|plain")).shows(&["Up to 5 records were deleted"]).await;
     assert_eq!(outcome(&broker, "ottla lag|--max|3").await.0, 1);
     assert_eq!(outcome(&broker, "ottla lag|--max-age|1d").await.0, 3);
 }

@@ -57,7 +57,7 @@ impl Limits {
         } else if group.lag().is_partial {
             (UNKNOWN, "has partitions with an unknown lag".to_owned())
         } else if self.age_ms.is_some() && !is_age_known {
-            (UNKNOWN, "has unread records of unknown age".to_owned())
+            (UNKNOWN, format!("has {} records of unknown age", if group.deleted() > 0 { "missed deleted" } else { "unread" }))
         } else {
             return None;
         };

@@ -20,7 +20,7 @@ pub(crate) fn command() -> Command {
              of Apache Kafka's tool. A reset only previews the new offsets unless you add --execute.",
         )
         .args(connection_args())
-        .arg(value("timeout", "MS", "Timeout for each request [default: 30000]").help_heading("Connection"))
+        .arg(value("timeout", "MS", "Timeout for each request, such as 5s [default: 30000]").help_heading("Connection"))
         .next_help_heading("Actions")
         .args([
             flag("list", "List the groups"),

@@ -23,7 +23,7 @@ const TAIL_RECORDS: i64 = 10_000;
 #[derive(Default)]
 struct History {
     commits: Commits,
-    offset: i64,
+    offset: Option<i64>,
     /// The number of commits since the group's members last changed.
     since_membership_change: usize,
 }
@@ -71,9 +71,10 @@ fn replay(record: &ConsumerRecord, histories: &mut BTreeMap<Vec<u8>, BTreeMap<Ve
     let histories = histories.get_mut(group)?;
     match (record_type, record.value.as_deref()) {
         (0 | 1, Some(value)) => {
-            let offset = value.get(2..)?.try_get_i64().ok()?;
+            let offset = Some(value.get(2..)?.try_get_i64().ok()?);
             let history = histories.entry(partition.to_vec()).or_default();
             history.commits.add(record.timestamp, offset < history.offset);
+            history.commits.repeat_offsets = offset == history.offset;
             history.offset = offset;
             history.since_membership_change += 1;
         }

@@ -3,23 +3,28 @@
 
 /// The shortest time without progress after which a group counts as stalled or stopped.
 pub(super) const MIN_TIMEOUT_MS: i64 = 60_000;
-/// How long a result from the offsets topic is reused.
-const RECHECK_MS: i64 = MIN_TIMEOUT_MS / 2;
+/// How long a result from the offsets topic is reused, unless the group has stopped.
+const RECHECK_MS: i64 = 10_000;
 /// The number of commits that show an interval. Fewer may be resets by an operator.
 pub(super) const REGULAR_COMMITS: usize = 3;
+const JITTER_MS: i64 = 250;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Commits {
     /// The times of the last commits, the oldest first.
     times: Vec<i64>,
-    /// Whether they were all made while the group had no members.
+    /// The last interval that was seen twice in a row. A reset or a restart does not change it.
+    interval_ms: Option<i64>,
+    /// Whether the group commits even when it has read nothing.
+    pub(super) repeat_offsets: bool,
+    /// Whether the last commits were all made while the group had no members.
     pub(super) are_without_members: bool,
     /// When the offsets topic was last read for this group.
     checked_ms: Option<i64>,
 }
 
 impl Commits {
-    /// Adds a commit. One that rewinds the offset is a reset, and starts the history again.
+    /// Adds a commit. One that rewinds the offset is a reset, which ends no interval.
     pub(super) fn add(&mut self, at_ms: i64, is_rewind: bool) {
         if is_rewind {
             self.times.clear();
@@ -27,12 +32,18 @@ impl Commits {
             self.times.remove(0);
         }
         self.times.push(at_ms);
+        if let [first, second, third] = self.times[..] {
+            let (shorter, longer) = ((second - first).min(third - second), (second - first).max(third - second));
+            if longer <= shorter * 3 / 2 + JITTER_MS {
+                self.interval_ms = Some(longer);
+            }
+        }
     }
 
     /// Adds what the offsets topic has, which may reach back less far than the samples.
     pub(super) fn merge(&mut self, found: Commits, now_ms: i64) {
         if found.times.len() >= self.times.len() {
-            *self = found;
+            *self = Commits { interval_ms: found.interval_ms.or(self.interval_ms), ..found };
         } else if let Some(last) = found.last_ms().filter(|last| Some(*last) > self.last_ms()) {
             self.add(last, false);
         }
@@ -42,7 +53,8 @@ impl Commits {
     /// Returns whether to read the offsets topic again, which is not done for an abandoned group.
     pub(super) fn needs_check(&self, now_ms: i64) -> bool {
         let was_recent = |checked: i64| self.last_ms().is_some_and(|last| checked - last < 60 * self.timeout_ms());
-        self.checked_ms.is_none_or(|checked| now_ms - checked >= RECHECK_MS && was_recent(checked))
+        let pause = |checked: i64| if self.have_stopped(checked) { MIN_TIMEOUT_MS } else { RECHECK_MS };
+        self.checked_ms.is_none_or(|checked| now_ms - checked >= pause(checked) && was_recent(checked))
     }
 
     pub(super) fn last_ms(&self) -> Option<i64> {
@@ -50,7 +62,7 @@ impl Commits {
     }
 
     pub(super) fn interval_ms(&self) -> Option<i64> {
-        self.times.windows(2).map(|pair| pair[1] - pair[0]).max().filter(|_| self.times.len() == REGULAR_COMMITS)
+        self.interval_ms
     }
 
     /// Returns how long the group may go without a commit. Checkpoints can be many minutes apart.
@@ -67,6 +79,6 @@ impl Commits {
     pub(super) fn are_on_time(&self, now_ms: i64) -> bool {
         let Some((last, interval)) = self.last_ms().zip(self.interval_ms()) else { return false };
         let known_until = self.checked_ms.filter(|checked| now_ms - checked < RECHECK_MS).unwrap_or(now_ms);
-        known_until - last <= 3 * interval && !self.have_stopped(now_ms)
+        self.times.len() > 1 && known_until - last <= 3 * interval && !self.have_stopped(now_ms)
     }
 }

@@ -66,7 +66,8 @@ impl GroupStatus {
             Some(_) => format!("lag {}", lag.text()),
         };
         let behind = self.lag_ms().filter(|ms| *ms > 0).map(|ms| format!(", {} behind", duration_text(ms)));
-        format!("{}, {lag}{}", self.label(), behind.unwrap_or_default())
+        let deleted = (self.is_inspected && self.deleted() > 0).then(|| format!(", {} deleted", self.deleted()));
+        format!("{}, {lag}{}{}", self.label(), behind.unwrap_or_default(), deleted.unwrap_or_default())
     }
 
     /// Returns the time until the group has caught up, or a dash if its lag does not shrink.
@@ -116,7 +117,7 @@ impl GroupStatus {
             let message = format!("This group has stopped: it has unread records, and its last commit was {ago} ago.");
             add("warning", message, "Restart its application, or delete the group if it is no longer needed.");
         }
-        if let Some(transaction) = self.blocking_transaction().filter(|_| status != Status::Inactive) {
+        if let Some(transaction) = self.blocking_transaction().filter(|_| !matches!(status, Status::Inactive | Status::Stopped)) {
             let severity = if status == Status::Blocked { "warning" } else { "info" };
             add(severity, format!("This group is waiting for {transaction}."), "It continues when that producer commits or aborts.");
         }

@@ -108,7 +108,7 @@ impl GroupStatus {
         // Many clients commit only when they have read something, so new records are no evidence.
         let mut readable = self.positions().filter(|it| !it.is_blocked());
         let has_old_records = readable.any(|it| it.lag_ms(self.sampled_ms) >= Some(self.commits.timeout_ms()));
-        self.commits.have_stopped(self.sampled_ms) && (has_old_records || self.stalled_partition().is_some())
+        self.commits.have_stopped(self.sampled_ms) && (self.commits.repeat_offsets || has_old_records || self.stalled_partition().is_some())
     }
 
     pub fn status(&self) -> Status {
@@ -123,7 +123,7 @@ impl GroupStatus {
             Status::Stopped
         } else if !is_running && !self.commits_without_members() {
             Status::Inactive
-        } else if is_running && self.stalled_partition().is_some() {
+        } else if (is_running || self.commits.interval_ms().is_some()) && self.stalled_partition().is_some() {
             Status::Stalled
         } else if self.blocked_partition().is_some_and(|(_, it)| is_old(it)) {
             Status::Blocked

@@ -86,6 +86,16 @@ fn offsets_from_a_reset_and_an_idle_topic_raise_no_alarm() {
 }
 
 #[test]
+fn a_stopped_job_is_reported_again_after_a_reset_and_irregular_resets_are_no_job() {
+    for reset_to in [0, 50] {
+        let samples = watched(false, 260, |second| (if second < 200 { second.min(10) } else { reset_to }, 100, record(50, 0)));
+        assert_eq!([199, 230, 260].map(|second| samples[second].status()), [Status::Stopped, Status::Unknown, Status::Stopped]);
+    }
+    let resets = watched(false, 400, |second| ([5, 15, 55].partition_point(|at| *at <= second) as i64, 100, record(50, 0)));
+    assert_eq!(statuses(&resets), [(0, Status::Unknown)]);
+}
+
+#[test]
 fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
     let mut blocked = watched(true, 0, |_| (10, 30, NextRecord::Unknown)).remove(0);
     blocked.partitions[0].1.position.log.stable = Some(10);
@@ -93,6 +103,10 @@ fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
     first.partitions[0].1.position.next = NextRecord::Blocked(Some(UnreadRecord { timestamp: Some(0), ..UnreadRecord::default() }));
     let later = [5, 30, 100].map(|second| sampled(blocked.clone(), Some(&first), second)).map(|it| (it.status(), it.is_blocked_for_long()));
     assert_eq!(later, [(Status::Active, false), (Status::Blocked, false), (Status::Blocked, true)]);
+    // A job that commits on a timer does so while it is blocked, so its silence means that it has died.
+    (blocked.members, first.commits.repeat_offsets) = (Some(Vec::new()), true);
+    [1000, 2000, 3000].into_iter().for_each(|at_ms| first.commits.add(at_ms, false));
+    assert_eq!(sampled(blocked, Some(&first), 100).status(), Status::Stopped);
 }
 
 #[test]

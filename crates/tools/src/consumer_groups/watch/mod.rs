@@ -91,6 +91,8 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin)
             draw(session, screen.as_ref(), &view, interval)?;
         } else if session.format() == Format::Json {
             print_json(session, &view.tick())?;
+        } else if options.has("status") {
+            session.out.write_all(view.status_block().as_bytes())?;
         } else {
             session.out.write_all(view.block(options.has("verbose")).as_bytes())?;
         }

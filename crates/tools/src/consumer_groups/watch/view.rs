@@ -80,6 +80,11 @@ impl View {
         block + "\n"
     }
 
+    /// Returns the block for one tick in a pipe with `--status`.
+    pub(super) fn status_block(&self) -> String {
+        format!("# {}\n{}\n", self.time, self.groups.iter().map(|group| rows::status_text(group, None, false)).collect::<String>())
+    }
+
     /// Returns the lines of the screen: first the totals of the groups, then their partitions, with
     /// the largest lag at the top. If there are several groups, those without lag are only counted.
     pub(super) fn screen(&self, interval: Duration, width: Option<usize>, color: bool) -> Vec<String> {
