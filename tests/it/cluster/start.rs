@@ -33,7 +33,7 @@ async fn the_last_node_describes_topics_without_a_controller() {
     loop {
         let output = describe();
         assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains("Leader: "), "{output:?}");
-        if String::from_utf8_lossy(&output.stderr).contains("the controller does not answer") {
+        if String::from_utf8_lossy(&output.stderr).contains("the controller is not responding") {
             return;
         }
         assert!(Instant::now() < end, "{output:?}");

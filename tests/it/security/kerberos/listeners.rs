@@ -60,7 +60,7 @@ fn a_new_key_counts_without_a_restart() {
     let realm = Realm::new();
     let node = realm.serve(BROKER_OPTIONS, "");
     realm.kdc.add(BROKER, "another password");
-    assert_one_line(&realm.list(&node, &jaas(BY_KEYTAB), "").expect_err("the old key"), "The broker's log has the reason");
+    assert_one_line(&realm.list(&node, &jaas(BY_KEYTAB), "").expect_err("the old key"), "the broker's log has the reason");
     assert!(node.logged("the login by GSSAPI failed").contains("broker.keytab"));
     realm.write("next.keytab", realm.kdc.keytab(&[BROKER]));
     std::fs::rename(realm.dir.path().join("next.keytab"), realm.dir.path().join("broker.keytab")).expect("replaced");
