@@ -132,7 +132,7 @@ async fn the_last_commit_of_a_group_without_members_is_found() {
     assert!(joined["status"] == "inactive" && joined["commitsWithoutMembers"] == false, "{joined}");
     assert!(own["status"] == "unknown" && own["commitsWithoutMembers"] == true && own["secondsSinceCommit"].is_number(), "{own}");
     assert!(!outcome(&broker, "ottla groups|reset|joined|--to-earliest").await.1.contains("Flink"));
-    for offset in 2..5 {
+    for offset in 2..6 {
         commit(&admin, "joined", "t", offset).await;
     }
     assert!(outcome(&broker, "ottla groups|reset|joined|--to-earliest").await.1.contains("Flink"));

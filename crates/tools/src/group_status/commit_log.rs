@@ -73,7 +73,9 @@ fn replay(record: &ConsumerRecord, histories: &mut BTreeMap<Vec<u8>, BTreeMap<Ve
         (0 | 1, Some(value)) => {
             let offset = Some(value.get(2..)?.try_get_i64().ok()?);
             let history = histories.entry(partition.to_vec()).or_default();
-            history.commits.add(record.timestamp, offset < history.offset);
+            if offset >= history.offset {
+                history.commits.add(record.timestamp);
+            }
             history.commits.repeat_offsets = offset == history.offset;
             history.offset = offset;
             history.since_membership_change += 1;

@@ -6,15 +6,17 @@ pub(super) const MIN_TIMEOUT_MS: i64 = 60_000;
 /// How long a result from the offsets topic is reused, unless the group has stopped.
 const RECHECK_MS: i64 = 10_000;
 /// The number of commits that show an interval. Fewer may be resets by an operator.
-pub(super) const REGULAR_COMMITS: usize = 3;
-const JITTER_MS: i64 = 250;
+pub(super) const REGULAR_COMMITS: usize = 4;
+const KEPT_COMMITS: usize = 8;
+/// Commits that are closer together count as one.
+const BURST_MS: i64 = 1000;
+/// Flink sends its commits only when a poll returns, which takes 10 seconds without new records.
+const MIN_LATE_MS: i64 = 15_000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Commits {
     /// The times of the last commits, the oldest first.
     times: Vec<i64>,
-    /// The last interval that was seen twice in a row. A reset or a restart does not change it.
-    interval_ms: Option<i64>,
     /// Whether the group commits even when it has read nothing.
     pub(super) repeat_offsets: bool,
     /// Whether the last commits were all made while the group had no members.
@@ -24,28 +26,22 @@ pub(super) struct Commits {
 }
 
 impl Commits {
-    /// Adds a commit. One that rewinds the offset is a reset, which ends no interval.
-    pub(super) fn add(&mut self, at_ms: i64, is_rewind: bool) {
-        if is_rewind {
-            self.times.clear();
-        } else if self.times.len() == REGULAR_COMMITS {
-            self.times.remove(0);
+    /// Adds a commit. Callers leave out one that rewinds an offset, because that is a reset.
+    pub(super) fn add(&mut self, at_ms: i64) {
+        if self.last_ms().is_none_or(|last| at_ms - last >= BURST_MS) {
+            self.times.push(at_ms);
         }
-        self.times.push(at_ms);
-        if let [first, second, third] = self.times[..] {
-            let (shorter, longer) = ((second - first).min(third - second), (second - first).max(third - second));
-            if longer <= shorter * 3 / 2 + JITTER_MS {
-                self.interval_ms = Some(longer);
-            }
+        if self.times.len() > KEPT_COMMITS {
+            self.times.remove(0);
         }
     }
 
     /// Adds what the offsets topic has, which may reach back less far than the samples.
     pub(super) fn merge(&mut self, found: Commits, now_ms: i64) {
-        if found.times.len() >= self.times.len() {
-            *self = Commits { interval_ms: found.interval_ms.or(self.interval_ms), ..found };
-        } else if let Some(last) = found.last_ms().filter(|last| Some(*last) > self.last_ms()) {
-            self.add(last, false);
+        if found.times.len() >= self.times.len().min(REGULAR_COMMITS) {
+            *self = found;
+        } else if let Some(last) = found.last_ms() {
+            self.add(last);
         }
         self.checked_ms = Some(now_ms);
     }
@@ -61,8 +57,11 @@ impl Commits {
         self.times.last().copied()
     }
 
+    /// Returns the second longest time between two commits. The longest may be a restart.
     pub(super) fn interval_ms(&self) -> Option<i64> {
-        self.interval_ms
+        let mut gaps: Vec<i64> = self.times.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        gaps.sort_unstable();
+        gaps.into_iter().nth_back(1).filter(|_| self.times.len() >= REGULAR_COMMITS)
     }
 
     /// Returns how long the group may go without a commit. Checkpoints can be many minutes apart.
@@ -79,6 +78,6 @@ impl Commits {
     pub(super) fn are_on_time(&self, now_ms: i64) -> bool {
         let Some((last, interval)) = self.last_ms().zip(self.interval_ms()) else { return false };
         let known_until = self.checked_ms.filter(|checked| now_ms - checked < RECHECK_MS).unwrap_or(now_ms);
-        self.times.len() > 1 && known_until - last <= 3 * interval && !self.have_stopped(now_ms)
+        known_until - last <= MIN_LATE_MS.max(3 * interval) && !self.have_stopped(now_ms)
     }
 }

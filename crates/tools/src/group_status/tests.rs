@@ -74,8 +74,17 @@ fn a_job_without_members_has_stopped_after_three_missed_checkpoints_and_at_least
             (committed, second + 1, record(committed, committed))
         }))
     };
-    assert_eq!(job(2), [(0, Status::Unknown), (6, Status::Active), (1507, Status::Unknown), (1560, Status::Stopped)]);
-    assert_eq!(job(300), [(0, Status::Unknown), (900, Status::Active), (2400, Status::Stopped)]);
+    assert_eq!(job(2), [(0, Status::Unknown), (8, Status::Active), (1516, Status::Unknown), (1560, Status::Stopped)]);
+    assert_eq!(job(300), [(0, Status::Unknown), (1200, Status::Active), (2400, Status::Stopped)]);
+}
+
+#[test]
+fn commits_may_be_uneven_or_come_in_bursts_as_those_of_flink_do() {
+    for (period_ms, within) in [(6000, &[0, 2000][..]), (10_000, &[0, 5, 9, 14])] {
+        let mut commits = super::commits::Commits::default();
+        (0..5).flat_map(|period| within.iter().map(move |ms| period * period_ms + ms)).for_each(|at_ms| commits.add(at_ms));
+        assert!(commits.are_on_time(5 * period_ms) && commits.have_stopped(5 * period_ms + 60_000), "{commits:?}");
+    }
 }
 
 #[test]
@@ -86,10 +95,10 @@ fn offsets_from_a_reset_and_an_idle_topic_raise_no_alarm() {
 }
 
 #[test]
-fn a_stopped_job_is_reported_again_after_a_reset_and_irregular_resets_are_no_job() {
-    for reset_to in [0, 50] {
+fn a_stopped_job_is_reported_again_after_a_reset_and_a_few_resets_are_no_job() {
+    for (reset_to, meanwhile) in [(0, Status::Stopped), (50, Status::Unknown)] {
         let samples = watched(false, 260, |second| (if second < 200 { second.min(10) } else { reset_to }, 100, record(50, 0)));
-        assert_eq!([199, 230, 260].map(|second| samples[second].status()), [Status::Stopped, Status::Unknown, Status::Stopped]);
+        assert_eq!([199, 230, 260].map(|second| samples[second].status()), [Status::Stopped, meanwhile, Status::Stopped]);
     }
     let resets = watched(false, 400, |second| ([5, 15, 55].partition_point(|at| *at <= second) as i64, 100, record(50, 0)));
     assert_eq!(statuses(&resets), [(0, Status::Unknown)]);
@@ -105,7 +114,7 @@ fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
     assert_eq!(later, [(Status::Active, false), (Status::Blocked, false), (Status::Blocked, true)]);
     // A job that commits on a timer does so while it is blocked, so its silence means that it has died.
     (blocked.members, first.commits.repeat_offsets) = (Some(Vec::new()), true);
-    [1000, 2000, 3000].into_iter().for_each(|at_ms| first.commits.add(at_ms, false));
+    [1000, 2000, 3000, 4000].into_iter().for_each(|at_ms| first.commits.add(at_ms));
     assert_eq!(sampled(blocked, Some(&first), 100).status(), Status::Stopped);
 }
 

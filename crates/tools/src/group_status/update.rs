@@ -100,14 +100,13 @@ async fn name_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
 impl GroupStatus {
     /// Sets the offsets of the logs, and takes over from the previous sample what still holds.
     pub(super) fn set_logs(&mut self, logs: &Logs, previous: Option<&GroupStatus>, now_ms: i64) {
-        let (mut has_advanced, mut has_rewound) = (false, false);
+        let mut has_advanced = false;
         for (partition, it) in &mut self.partitions {
             let log = logs.get(&partition.topic).and_then(|logs| logs.get(partition.partition as usize));
             let before = previous.and_then(|previous| previous.partition(partition));
             it.position.set_log(log.copied().unwrap_or_default(), before.map(|before| &before.position));
             let Some(before) = before else { continue };
             has_advanced |= it.position.committed > before.position.committed;
-            has_rewound |= it.position.committed < before.position.committed;
             if it.position.committed == before.position.committed && it.member.is_some() == before.member.is_some() {
                 it.wait = before.wait;
             }
@@ -118,8 +117,8 @@ impl GroupStatus {
         self.sampled_ms = now_ms;
         if let Some(previous) = previous.filter(|it| self.members().is_empty() && now_ms - it.sampled_ms <= MAX_SAMPLE_DISTANCE_MS) {
             self.commits = previous.commits.clone();
-            if has_advanced || has_rewound {
-                self.commits.add(now_ms, has_rewound);
+            if has_advanced {
+                self.commits.add(now_ms);
             }
         }
     }
