@@ -309,6 +309,18 @@ def transactions(cluster):
     late = REPLICAS + "partitionswithlatetransactionscount"
     hold(cluster, late, 0)
     client = cluster.connect(4)
+
+    def hold_reader(*truths):
+        for name, truth in zip(("unread_records", "deleted_unread_records", "blocked_partitions"), truths):
+            hold(cluster, f"kafka_consumergroup_{name}", truth, consumergroup="reader")
+
+    reset = "consumer-groups --reset-offsets --group reader --topic plain:0 --to-latest --execute"
+    end = int(cluster.tool(reset).split()[-1])
+    hold_reader(0, 0, 0)
+    assert client.produce("plain", batch()) == 0
+    hold_reader(1, 0, 0)
+    cluster.tool(f"delete-records --topic plain --before-offset {end + 1} --yes")
+    hold_reader(0, 1, 0)
     until("a coordinator", lambda: client.call(10, 1, string("x") + b"\1")[4:6] == bytes(2))
     coordinator = cluster.connect(cluster.partitions()["__transaction_state", 0][0])
     producer = until("an id", lambda: (it := coordinator.call(22, 0, string("x") + struct.pack(">i", 600000)))[4:6] == bytes(2) and it[6:])
@@ -316,6 +328,7 @@ def transactions(cluster):
     until("its record", lambda: client.produce("plain", batch(producer, age_ms=3_600_000), "x") == 0)
     producers = cluster.tool("transactions describe-producers --topic plain --partition 0").splitlines()[1:]
     hold(cluster, late, sum(line.split()[-1] != "None" for line in producers))
+    hold_reader(1, 1, 1)
 
 
 def scrape_during_a_stall(cluster):
