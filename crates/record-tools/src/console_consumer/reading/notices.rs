@@ -1,7 +1,7 @@
 //! Tells the user what the output does not show: why it is empty, which records were deleted before
 //! they were read, and whether it contains uncommitted records.
 //!
-//! Invariant: a lookup for a notice never fails the command, and delays it by at most [`PATIENCE`].
+//! Invariant: a lookup for a notice never fails the command, and takes at most [`LOOKUP_TIMEOUT`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, mpsc};
@@ -22,7 +22,7 @@ use crate::session::Session;
 
 /// How often a waiting consumer checks for notices, and how long the screen is empty without one.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Notices {
@@ -55,7 +55,7 @@ impl Reading<'_> {
         self.notices.out_of_range = Some(out_of_range);
         self.notices.is_screen_empty = session.terminals.stdout && session.terminals.stderr && !matches!(self.start, Start::Tail(_));
         if self.notices.is_screen_empty && self.request.by_group {
-            let committed = timeout(PATIENCE, self.consumer.committed(&Vec::from_iter(partitions.iter().cloned()))).await;
+            let committed = timeout(LOOKUP_TIMEOUT, self.consumer.committed(&Vec::from_iter(partitions.iter().cloned()))).await;
             self.notices.had_offsets = committed.ok().and_then(Result::ok).map(|offsets| !offsets.is_empty());
         }
     }
@@ -82,8 +82,8 @@ impl Reading<'_> {
             self.explain_empty_screen(session, "").await;
         }
         if self.printer.transactions.exist() {
-            let (mut counts, patience) = (Counts::default(), if is_complete { PATIENCE } else { Duration::ZERO });
-            let _ = timeout(patience, self.printer.transactions.count(self.consumer.cluster(), &mut counts)).await;
+            let (mut counts, limit) = (Counts::default(), if is_complete { LOOKUP_TIMEOUT } else { Duration::ZERO });
+            let _ = timeout(limit, self.printer.transactions.count(self.consumer.cluster(), &mut counts)).await;
             self.report_transactions(session, counts);
         }
     }
@@ -176,7 +176,7 @@ impl Reading<'_> {
 
     /// Returns those offsets that can be looked up in time.
     async fn log_start_offsets(&self, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, i64> {
-        let found = timeout(PATIENCE, partitions::offsets(self.consumer, partitions, OffsetSpec::Earliest)).await;
+        let found = timeout(LOOKUP_TIMEOUT, partitions::offsets(self.consumer, partitions, OffsetSpec::Earliest)).await;
         found.ok().and_then(Result::ok).unwrap_or_default().known
     }
 }
