@@ -57,19 +57,19 @@
 //! | how a client stays a member of a group | `crates/client/src/group/`, then `consumer/group.rs` |
 //! | how transactions work | `coordinator/transaction/`, then `broker/coordinators/transaction.rs` and `storage/verification.rs` |
 //! | which member of a share group gets a record | `broker/share/share_partition.rs`, then `coordinator/share/` |
-//! | who a client is, and what it may do | `broker/net/handshake.rs`, `broker/access/`, then `crates/security` |
+//! | who a client is, and what it may do | `broker/net/handshake.rs`, `broker/access/`, then `crates/base/security` |
 //! | how a client is held to its quota | `broker/quota/`, then `broker/dispatch.rs` |
-//! | how metrics and the log get out | `broker/metrics/`, then `crates/service` |
-//! | how a record is checked against its schema | `broker/schema_validation/`, then `crates/serdes/src/validation/` |
+//! | how metrics and the log get out | `broker/metrics/`, then `crates/base/service` |
+//! | how a record is checked against its schema | `broker/schema_validation/`, then `crates/formats/serdes/src/validation/` |
 //! | how a schema gets its id | `crates/registry/src/rest/`, `rules/register.rs`, `writer.rs` |
-//! | when a connector's offsets are stored | `crates/connect-api/src/lib.rs`, then `crates/connect/src/worker/` |
+//! | when a connector's offsets are stored | `crates/connect/api/src/lib.rs`, then `crates/connect/worker/src/worker/` |
 //! | what Streams does with a record | `crates/streams/src/task.rs`, then `dsl/` |
-//! | what a statement of SQL does | `crates/sql/src/lib.rs`, then `crates/sql-server/src/lib.rs` |
+//! | what a statement of SQL does | `crates/sql/engine/src/lib.rs`, then `crates/sql/server/src/lib.rs` |
 //! | what a click in the console does | `crates/console/src/routes.rs`, then its file in `api/` |
-//! | what a tool does | `crates/tools/src/lib.rs`, then the tool's own module |
-//! | what a short command means | `crates/tools/src/short/` |
-//! | why a copy has no duplicates | `crates/record-tools/src/relay/topic_sink.rs` |
-//! | what a new command can use | `crates/cli/src/lib.rs` |
+//! | what a tool does | `crates/tools/commands/src/lib.rs`, then the tool's own module |
+//! | what a short command means | `crates/tools/commands/src/short/` |
+//! | why a copy has no duplicates | `crates/tools/record-tools/src/relay/topic_sink.rs` |
+//! | what a new command can use | `crates/tools/cli/src/lib.rs` |
 //! | what the bytes mean | `protocol/definitions/*.def`, from which the neighbouring `messages/` is generated |
 //!
 //! # Modules
@@ -80,37 +80,37 @@
 //! | Crate | Modules |
 //! |---|---|
 //! | `crates/console` | not re-exported: the web console |
-//! | `crates/tools` | `tools` |
-//! | `crates/record-tools` | none: it holds the tools that do work for each record |
+//! | `crates/tools/commands` | `tools` |
+//! | `crates/tools/record-tools` | none: it holds the tools that do work for each record |
 //! | `crates/registry` | not re-exported: the Schema Registry |
-//! | `crates/sql-cli`, `crates/sql-cases` | none: they hold `ottla sql`, and the runner of its tests |
-//! | `crates/sql-topics`, `crates/sql-standard` | not re-exported: topics as the tables of ad-hoc queries; standard SQL on SQLite |
-//! | `crates/sql-server` | not re-exported: ksqlDB's REST API, the command topic, the queries that run |
-//! | `crates/sql` | not re-exported: it checks statements and compiles them onto `streams` |
-//! | `crates/sql-functions`, `crates/sql-formats`, `crates/sql-language` | not re-exported: expressions; records as rows; types and grammar |
-//! | `crates/connect-start`, `crates/connect-cli` | none: they hold `ottla mirror-maker` and `ottla connect` |
+//! | `crates/sql/cli`, `crates/sql/cases` | none: they hold `ottla sql`, and the runner of its tests |
+//! | `crates/sql/topics`, `crates/sql/standard` | not re-exported: topics as the tables of ad-hoc queries; standard SQL on SQLite |
+//! | `crates/sql/server` | not re-exported: ksqlDB's REST API, the command topic, the queries that run |
+//! | `crates/sql/engine` | not re-exported: it checks statements and compiles them onto `streams` |
+//! | `crates/sql/functions`, `crates/sql/formats`, `crates/sql/language` | not re-exported: expressions; records as rows; types and grammar |
+//! | `crates/connect/start`, `crates/connect/cli` | none: they hold `ottla mirror-maker` and `ottla connect` |
 //! | `crates/connectors/*` | none: each holds the connectors for one system, or what several of them share |
-//! | `crates/connect` | not re-exported: the worker of Kafka Connect |
-//! | `crates/connect-transforms`, `crates/connect-converters` | not re-exported: what a record passes between a connector and a topic |
-//! | `crates/connect-rest` | not re-exported: what a worker and the clients of its REST API share |
-//! | `crates/connect-api` | `connect` |
+//! | `crates/connect/worker` | not re-exported: the worker of Kafka Connect |
+//! | `crates/connect/transforms`, `crates/connect/converters` | not re-exported: what a record passes between a connector and a topic |
+//! | `crates/connect/rest` | not re-exported: what a worker and the clients of its REST API share |
+//! | `crates/connect/api` | `connect` |
 //! | `crates/streams` | `streams` |
-//! | `crates/cli` | none: it holds what commands share (arguments, session, connections, profiles, output) |
-//! | `crates/serdes` | `serdes` |
-//! | `crates/data` | the values in `connect` |
-//! | `crates/schema` | not re-exported: Avro, Protobuf and JSON Schema; pure |
-//! | `crates/java` | not re-exported: JSON, dates and decimals as Java has them |
+//! | `crates/tools/cli` | none: it holds what commands share (arguments, session, connections, profiles, output) |
+//! | `crates/formats/serdes` | `serdes` |
+//! | `crates/formats/data` | the values in `connect` |
+//! | `crates/formats/schema` | not re-exported: Avro, Protobuf and JSON Schema; pure |
+//! | `crates/formats/java` | not re-exported: JSON, dates and decimals as Java has them |
 //! | `crates/broker` | none: it offers `TemporaryBroker` to tests that need no tool or service |
-//! | `crates/node` | `broker`, `controller`, `replication` |
-//! | `crates/coordinator` | `coordinator` |
-//! | `crates/service` | not re-exported: HTTP, metrics and health, the log, the signals that stop a server |
-//! | `crates/budget` | not re-exported: it keeps one connector or query from ending its service |
-//! | `crates/balance` | not re-exported: where replicas and leaders belong; pure |
+//! | `crates/server/node` | `broker`, `controller`, `replication` |
+//! | `crates/server/coordinator` | `coordinator` |
+//! | `crates/base/service` | not re-exported: HTTP, metrics and health, the log, the signals that stop a server |
+//! | `crates/base/resource-limits` | not re-exported: it keeps one connector or query from ending its service |
+//! | `crates/base/balance` | not re-exported: where replicas and leaders belong; pure |
 //! | `crates/client` | `client` |
-//! | `crates/log` | `metadata`, `raft`, `storage` |
-//! | `crates/security` | `security` |
-//! | `crates/kerberos` | not re-exported: Kerberos 5 and its GSS-API mechanism |
-//! | `crates/wire` | `protocol`, `common` |
+//! | `crates/server/log` | `metadata`, `raft`, `storage` |
+//! | `crates/base/security` | `security` |
+//! | `crates/base/kerberos` | not re-exported: Kerberos 5 and its GSS-API mechanism |
+//! | `crates/base/wire` | `protocol`, `common` |
 //!
 //! `crates/simulator` is not part of the product. It runs the built program under faults.
 //!

@@ -31,7 +31,7 @@ pub(crate) struct Messages(BTreeMap<String, Message>);
 
 impl Messages {
     pub(crate) fn read() -> Result<Messages> {
-        let folder = in_checkout("crates/wire/src/protocol/definitions");
+        let folder = in_checkout("crates/base/wire/src/protocol/definitions");
         Ok(Messages(definition::read(&folder)?.into_iter().map(|message| (message.name.clone(), message)).collect()))
     }
 

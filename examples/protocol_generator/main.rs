@@ -1,4 +1,4 @@
-//! Generates `messages/` and `api_key/table.rs` in `crates/wire/src/protocol/` from
+//! Generates `messages/` and `api_key/table.rs` in `crates/base/wire/src/protocol/` from
 //! `definitions/` there, with `cargo run --example protocol_generator`. A test
 //! fails if the generated files are out of date.
 
@@ -10,15 +10,15 @@ use std::process::Command;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let files = generate::generate(&root.join("crates/wire/src/protocol/definitions"))?;
-    let messages = root.join("crates/wire/src/protocol/messages");
+    let files = generate::generate(&root.join("crates/base/wire/src/protocol/definitions"))?;
+    let messages = root.join("crates/base/wire/src/protocol/messages");
     if messages.exists() {
         std::fs::remove_dir_all(&messages)?;
     }
     std::fs::create_dir_all(&messages)?;
     let mut paths = Vec::new();
     for (name, text) in files {
-        let path = root.join("crates/wire/src/protocol").join(name);
+        let path = root.join("crates/base/wire/src/protocol").join(name);
         std::fs::write(&path, text)?;
         paths.push(path);
     }

@@ -213,7 +213,7 @@ fn clocks_and_files_have_one_door() {
         for file in files_below(&crates().join(module), "rs") {
             let path = file.strip_prefix(root()).expect("below the root").display().to_string();
             let is_test = ["test", "sim.rs", "/model/", "golden"].iter().any(|part| path.contains(part));
-            if is_test || path.starts_with("crates/log/src/storage/fs") {
+            if is_test || path.starts_with("crates/server/log/src/storage/fs") {
                 continue;
             }
             let text = std::fs::read_to_string(&file).expect("a readable file");
@@ -257,7 +257,7 @@ fn every_module_has_a_logger_whose_level_users_can_set() {
             let path = format!("ottla_{}::{}", owner.replace('-', "_"), file.file_stem().expect("a name").to_string_lossy());
             let logger = loggers::logger_name(&path);
             let is_selected = loggers::with_module_paths(&logger).split(',').any(|selected| selected == path);
-            assert!(logger.starts_with("ottla::") && is_selected, "add {path} to crates/wire/src/common/loggers.rs");
+            assert!(logger.starts_with("ottla::") && is_selected, "add {path} to crates/base/wire/src/common/loggers.rs");
         }
     }
 }

@@ -3,4 +3,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|data: &[u8]| ottla_remote::backup::parse_all(data));
+fuzz_target!(|data: &[u8]| ottla_tiered_storage::backup::parse_all(data));

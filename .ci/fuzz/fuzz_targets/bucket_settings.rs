@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla_bucket::Bucket;
+use ottla_object_storage::Bucket;
 
 fuzz_target!(|text: &str| {
     let _ = Bucket::from_url(text);

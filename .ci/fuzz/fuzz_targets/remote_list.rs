@@ -2,9 +2,9 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla_remote::list::{Retention, SegmentList, View};
-use ottla_remote::marker::{Marker, Note, Notes};
-use ottla_remote::records::Event;
+use ottla_tiered_storage::list::{Retention, SegmentList, View};
+use ottla_tiered_storage::marker::{Marker, Note, Notes};
+use ottla_tiered_storage::records::Event;
 
 fuzz_target!(|values: Vec<Vec<u8>>| {
     let (mut list, mut notes) = (SegmentList::default(), Notes::default());

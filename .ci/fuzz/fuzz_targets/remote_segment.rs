@@ -3,4 +3,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|data: &[u8]| ottla_remote::examine(data));
+fuzz_target!(|data: &[u8]| ottla_tiered_storage::examine(data));

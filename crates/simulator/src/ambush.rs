@@ -138,6 +138,6 @@ impl Ambush {
 mod tests {
     #[test]
     fn a_log_announces_its_rebuild() {
-        assert!(include_str!("../../log/src/storage/log/continuation.rs").contains(super::REBUILD_BEGINS));
+        assert!(include_str!("../../server/log/src/storage/log/continuation.rs").contains(super::REBUILD_BEGINS));
     }
 }

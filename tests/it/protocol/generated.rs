@@ -14,7 +14,7 @@ fn essence(text: &str) -> String {
 
 #[test]
 fn generated_files_are_fresh() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/wire/src/protocol");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/base/wire/src/protocol");
     let files = generate::generate(&root.join("definitions")).expect("definitions are well-formed");
     let mut stale = Vec::new();
     for (name, text) in &files {

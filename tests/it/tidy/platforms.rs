@@ -6,21 +6,21 @@ use super::{files_below, root};
 
 /// The files that may name a path which only Linux has, and what happens without it. A folder stands for all in it.
 const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
-    ("crates/budget/src/limits.rs", "only the process's own limits count"),
-    ("crates/budget/src/turns.rs", "there is no evidence against a job"),
-    ("crates/budget/src/watcher.rs", "the watcher does not start"),
+    ("crates/base/resource-limits/src/limits.rs", "only the process's own limits count"),
+    ("crates/base/resource-limits/src/turns.rs", "there is no evidence against a job"),
+    ("crates/base/resource-limits/src/watcher.rs", "the watcher does not start"),
     ("crates/connectors/file/src/sink.rs", "the test runs only on Linux"),
-    ("crates/log/src/storage/fs/calls.rs", "the calling thread asks for the file's name"),
-    ("crates/log/src/storage/fs/faults.rs", "the tests use an ordinary temporary directory"),
-    ("crates/log/src/storage/log/tests/files.rs", "only Linux counts the descriptors"),
-    ("crates/node/src/broker/metrics/scrape/node.rs", "the metrics are absent"),
-    ("crates/node/src/broker/node/missing_disk/mounts.rs", "the mounts are unknown, and only a hard link is evidence"),
-    ("crates/service/src/companion/child.rs", "only Linux takes these steps"),
+    ("crates/server/log/src/storage/fs/calls.rs", "the calling thread asks for the file's name"),
+    ("crates/server/log/src/storage/fs/faults.rs", "the tests use an ordinary temporary directory"),
+    ("crates/server/log/src/storage/log/tests/files.rs", "only Linux counts the descriptors"),
+    ("crates/server/node/src/broker/metrics/scrape/node.rs", "the metrics are absent"),
+    ("crates/server/node/src/broker/node/missing_disk/mounts.rs", "the mounts are unknown, and only a hard link is evidence"),
+    ("crates/base/service/src/companion/child.rs", "only Linux takes these steps"),
     ("crates/simulator", "it is built only for Linux"),
-    ("crates/sql-topics/src/confinement.rs", "only time limits the temporary files of a query in the console"),
-    ("crates/tools/src/environment/volumes.rs", "it runs in the image"),
-    ("crates/tools/src/server/processes.rs", "ps lists the processes"),
-    ("crates/wire/src/common/process.rs", "a child shows whether SIGHUP is ignored"),
+    ("crates/sql/topics/src/confinement.rs", "only time limits the temporary files of a query in the console"),
+    ("crates/tools/commands/src/environment/volumes.rs", "it runs in the image"),
+    ("crates/tools/commands/src/server/processes.rs", "ps lists the processes"),
+    ("crates/base/wire/src/common/process.rs", "a child shows whether SIGHUP is ignored"),
     ("tests/it/broker/start.rs", "the test runs only on Linux"),
     ("tests/it/services/processes.rs", "the tests run only on Linux"),
     ("tests/it/tools/recognition.rs", "those tests run only on Linux"),
@@ -30,8 +30,8 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
 /// The files of the product that may call `current_exe`, which on macOS can be a link with a tool's name.
 const MAY_CALL_CURRENT_EXE: &[(&str, &str)] = &[
     ("crates/simulator", "it is built only for Linux"),
-    ("crates/tools/src/quickstart", "it was started as ottla"),
-    ("crates/wire/src/common/process.rs", "it follows the link, and all others call it"),
+    ("crates/tools/commands/src/quickstart", "it was started as ottla"),
+    ("crates/base/wire/src/common/process.rs", "it follows the link, and all others call it"),
     ("src/launcher.rs", "it follows the link itself, because it has no library"),
 ];
 

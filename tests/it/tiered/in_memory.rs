@@ -6,7 +6,7 @@ use ottla::broker::TemporaryBroker;
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::ListOffsetsRequest;
 use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_bucket::{Fault, Memory, Operation};
+use ottla_object_storage::{Fault, Memory, Operation};
 use test_support::connection::Connection;
 use test_support::ports::free_address;
 use test_support::programs::program;

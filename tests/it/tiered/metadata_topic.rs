@@ -3,9 +3,9 @@
 use ottla::client::producer::partition_for_key;
 use ottla::common::uuid::Uuid;
 use ottla::protocol::error_code::ErrorCode;
-use ottla_remote::SegmentMetadata;
-use ottla_remote::list::SegmentList;
-use ottla_remote::records::{Event, METADATA_TOPIC, OWNER_TOPIC, SegmentState, partitioning_key};
+use ottla_tiered_storage::SegmentMetadata;
+use ottla_tiered_storage::list::SegmentList;
+use ottla_tiered_storage::records::{Event, METADATA_TOPIC, OWNER_TOPIC, SegmentState, partitioning_key};
 use test_support::ports::free_address;
 use test_support::records::batch;
 use test_support::wait::wait_until;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use ottla::protocol::error_code::ErrorCode;
-use ottla_remote::{RemoteStorage, marker};
+use ottla_tiered_storage::{RemoteStorage, marker};
 use test_support::files::copy_dir;
 use test_support::wait::wait_until;
 

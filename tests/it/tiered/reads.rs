@@ -13,7 +13,7 @@ use ottla::protocol::messages::fetch_request::FetchPartition;
 use ottla::protocol::messages::fetch_response::PartitionData;
 use ottla::protocol::messages::{FetchRequest, ListTransactionsRequest};
 use ottla::protocol::records::Records;
-use ottla_bucket::{ErrorKind, Fault, Operation};
+use ottla_object_storage::{ErrorKind, Fault, Operation};
 use test_support::connection::{Connection, fetch_request, only_partition};
 use test_support::records::{batch, values};
 use test_support::wait::{eventually, wait_until};

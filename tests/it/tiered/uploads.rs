@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use ottla::broker::TemporaryBroker;
-use ottla_bucket::{ErrorKind, Fault, Memory, Operation};
+use ottla_object_storage::{ErrorKind, Fault, Memory, Operation};
 use test_support::connection::Connection;
 use test_support::files::data_dir;
 use test_support::records::batch;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla::client::admin::IsolationLevel;
 use ottla::client::internal::{Peek, peek};
 use ottla::client::{ClientConfig, ClientKind, Cluster};
-use ottla_bucket::{ErrorKind, Fault, Operation};
+use ottla_object_storage::{ErrorKind, Fault, Operation};
 use serde_json::Value;
 use test_support::records::{batch, values};
 use test_support::wait::{eventually, wait_until};

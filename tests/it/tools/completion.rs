@@ -104,7 +104,7 @@ async fn every_argument_has_its_completion() {
     let commands: BTreeSet<&str> = rows.iter().map(|row| row[0]).collect();
     assert!(["kafka-topics", "ottla serve", "ottla topics create", "ottla consume"].iter().all(|it| commands.contains(it)), "{commands:?}");
     let undecided: Vec<String> = rows.iter().filter(|row| row[2] == "?").map(|row| row[..2].join(" ")).collect();
-    assert!(undecided.is_empty(), "say in crates/tools/src/names/kinds.rs what these take: {undecided:#?}");
+    assert!(undecided.is_empty(), "say in crates/tools/commands/src/names/kinds.rs what these take: {undecided:#?}");
 
     // Each kind that needs nothing else on the line is tried with one of its flags.
     let user = User::new().await;

@@ -11,7 +11,7 @@ use test_support::programs;
 use super::terminal::on_terminal;
 use super::{at, done};
 
-const PAGES: &str = include_str!("../../../crates/cli/src/help/pages.txt");
+const PAGES: &str = include_str!("../../../crates/tools/cli/src/help/pages.txt");
 
 /// Returns every command as users type it, with its man page without the escapes of roff.
 async fn man_pages() -> BTreeMap<String, String> {
@@ -76,7 +76,7 @@ async fn long_help_has_every_flag_and_short_help_has_the_common_ones() {
 #[tokio::test]
 async fn man_pages_have_a_description_and_the_real_exit_code_for_invalid_arguments() {
     for (program, page) in man_pages().await {
-        assert!(section(&page, "DESCRIPTION").len() > 80, "describe {program} in long_about or in crates/cli/src/help/pages.txt");
+        assert!(section(&page, "DESCRIPTION").len() > 80, "describe {program} in long_about or in crates/tools/cli/src/help/pages.txt");
         let code = call(&format!("{program} --no-such-flag")).output().await.status.code().expect("an exit code");
         assert!(section(&page, "EXIT STATUS").contains(&format!("\\fB{code}\\fR\nInvalid arguments")), "{program} exits with {code}");
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ottla_bucket::{AwsLogin, Bucket, Connection, Error, ErrorKind, S3Options};
+use ottla_object_storage::{AwsLogin, Bucket, Connection, Error, ErrorKind, S3Options};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Context, Result};
 use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::keys::{Checked, flag, lacking, number, problem, text};

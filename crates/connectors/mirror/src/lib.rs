@@ -3,7 +3,7 @@
 //! The connectors `source`, `checkpoint` and `heartbeat` share their `keys`, from which each reads
 //! its `flow`. `policy` names the topics, `formats` has the records of the internal ones, and
 //! `runs` translates offsets. A `window` keeps the recent values of a metric. `ottla mirror-maker`
-//! is in `crates/connect-start`.
+//! is in `crates/connect/start`.
 //!
 //! Invariant: a translated offset is never after the copy of a record that the group has yet to
 //! read.

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use ottla_bucket::{Condition, ErrorKind};
+use ottla_object_storage::{Condition, ErrorKind};
 use test_support::wait::wait_until;
 
 use super::mock::{AZURE, EMPTY_LIST, GCS, Mock, S3, read_request, refusal, response};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_bucket::{Bucket, ErrorKind};
+use ottla_object_storage::{Bucket, ErrorKind};
 use serde_json::json;
 use test_support::broker::command;
 

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use ottla_bucket::{Bucket, Error};
+use ottla_object_storage::{Bucket, Error};
 
 pub(super) const S3: &str = "url=s3://b s3.endpoint.url={} aws.access.key.id=ID aws.secret.access.key=s3cret aws.session.token=s3cret";
 pub(super) const GCS: &str = r#"url=gs://b gcs.endpoint.url={} gcs.credentials.json={"access_token":"s3cret"}"#;

@@ -11,7 +11,7 @@ use ottla::security::security_protocol::SecurityProtocol;
 use ottla::security::settings::Settings;
 use ottla::security::tls::{ClientTls, ServerTls};
 use ottla::security::transport::TlsStream;
-use ottla_bucket::{AwsLogin, Bucket, Connection, Error, S3Options};
+use ottla_object_storage::{AwsLogin, Bucket, Connection, Error, S3Options};
 use ottla_security::internal::AwsCredentials;
 use ottla_security::internal::http_client::Way;
 use test_support::wait::wait_until;

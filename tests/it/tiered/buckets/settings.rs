@@ -1,6 +1,6 @@
 //! URLs and the settings of Aiven's plug-in. No test here sends a request.
 
-use ottla_bucket::Bucket;
+use ottla_object_storage::Bucket;
 use proptest::prelude::*;
 
 use super::mock::open;

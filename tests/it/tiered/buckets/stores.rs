@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use ottla_bucket::{Bucket, Condition, ErrorKind, Fault, Memory};
+use ottla_object_storage::{Bucket, Condition, ErrorKind, Fault, Memory};
 
 async fn directory() -> (tempfile::TempDir, Bucket) {
     let dir = tempfile::tempdir().unwrap();

@@ -15,7 +15,7 @@ use ottla::common::uuid::Uuid;
 use ottla::protocol::batch::{BatchBuilder, ControlRecord};
 use ottla::protocol::compression::Compression;
 use ottla_log::storage::checkpoint::epochs_text;
-use ottla_remote::{AbortedTxn, RemoteStorage, SegmentData, SegmentMetadata};
+use ottla_tiered_storage::{AbortedTxn, RemoteStorage, SegmentData, SegmentMetadata};
 
 /// Aiven's plug-in wrote these: the values `record 0` to `record 19` of `orders`, in chunks of 512
 /// bytes. The keys beside them serve only these tests.

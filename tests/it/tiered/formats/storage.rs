@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_bucket::{ErrorKind, Fault, Memory, Operation};
-use ottla_remote::{IndexType, Layout, RemoteError, RemoteStorage, SegmentMetadata};
+use ottla_object_storage::{ErrorKind, Fault, Memory, Operation};
+use ottla_tiered_storage::{IndexType, Layout, RemoteError, RemoteStorage, SegmentMetadata};
 
 use super::{GOLDEN, Partition, TIME, as_the_plug_in, encrypted, settings};
 

@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use ottla::common::uuid::Uuid;
-use ottla_bucket::Bucket;
-use ottla_remote::{Layout, RemoteStorage};
+use ottla_object_storage::Bucket;
+use ottla_tiered_storage::{Layout, RemoteStorage};
 use tempfile::TempDir;
 use test_support::programs::program;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use ottla_bucket::Memory;
-use ottla_remote::backup::partition::Reading;
-use ottla_remote::backup::plan::{Plan, Request};
-use ottla_remote::backup::{Store, install};
-use ottla_remote::{Layout, RemoteStorage};
+use ottla_object_storage::Memory;
+use ottla_tiered_storage::backup::partition::Reading;
+use ottla_tiered_storage::backup::plan::{Plan, Request};
+use ottla_tiered_storage::backup::{Store, install};
+use ottla_tiered_storage::{Layout, RemoteStorage};
 use tokio::runtime::Runtime;
 
 use super::fixture::{BACKUP, COMPACTED, Clients, await_backup, content, new_id, rewrite_backup, stated};

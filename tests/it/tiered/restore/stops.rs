@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_bucket::{Fault, Operation};
+use ottla_object_storage::{Fault, Operation};
 use serde_json::json;
 use test_support::wait::wait_until;
 

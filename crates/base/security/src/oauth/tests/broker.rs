@@ -1,0 +1,204 @@
+//! Which tokens a broker accepts, and how it gets the keys.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proptest::prelude::*;
+use rustls::pki_types::PrivateKeyDer;
+use serde_json::{Value, json};
+
+use super::issuer::Issuer;
+use super::{DATA, JWKS};
+use crate::jaas::OAUTH_MODULE;
+use crate::oauth::assertion::SigningKey;
+use crate::oauth::jwks::Jwks;
+use crate::oauth::jwt::{self, Jwt};
+use crate::oauth::key_source::JWKS_URL;
+use crate::provider::PROVIDER;
+use crate::sasl::SaslServer;
+use crate::sasl::tests::{send, server};
+
+/// A token of alice for each algorithm.
+const TOKENS: &str = include_str!("../../../../../../tests/golden/oauth/tokens.txt");
+
+async fn broker(url: &str, more: &[(&str, &str)]) -> Result<SaslServer, String> {
+    server(&[&[("sasl.enabled.mechanisms", "OAUTHBEARER"), (JWKS_URL, url)], more].concat()).await
+}
+
+async fn broker_with_file(more: &[(&str, &str)]) -> SaslServer {
+    broker(&format!("file://{DATA}/jwks%2Ejson"), more).await.unwrap()
+}
+
+/// Returns the principal, or the reason for the refusal.
+fn present(broker: &SaslServer, token: &str) -> String {
+    send(broker, "OAUTHBEARER", &format!("n,,\x01auth=Bearer {token}\x01\x01"))
+        .map_or_else(|refusal| refusal.reason, |login| login.principal.to_string())
+}
+
+fn token(header: &Value, changes: &Value) -> String {
+    let mut claims = json!({"sub": "alice", "iat": 1000, "exp": 2000});
+    claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    SigningKey::read(format!("{DATA}/p256.pem").as_ref(), None, "ES256").unwrap().sign(header, &claims).unwrap().expose().to_owned()
+}
+
+fn token_of_key(id: &str) -> String {
+    token(&json!({"alg": "ES256", "kid": id}), &json!({}))
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    let wait = async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
+}
+
+#[tokio::test]
+async fn every_algorithm_works() {
+    let broker = broker_with_file(&[]).await;
+    assert_eq!(TOKENS.lines().map(|token| present(&broker, token)).collect::<Vec<_>>(), ["User:alice"; 9]);
+}
+
+#[test]
+fn the_example_in_rfc_7515_is_valid_unless_its_key_has_another_purpose() {
+    let token = "eyJhbGciOiJFUzI1NiJ9.eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ.\
+                 DtEhU3ljbEg8L38VWAfUAqOyKAM6-Xx-F4GawxaepmXFCgfTjDxw5djxLa8ISlSApmWQxfKTUJqPP3-Kg6NU1Q";
+    let key =
+        r#""kty":"EC","crv":"P-256","x":"f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU","y":"x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0""#;
+    let is_valid = |more| Jwks::parse(&format!(r#"{{"keys":[7,{{{key},{more}}}]}}"#)).unwrap().verify(&Jwt::parse(token).unwrap()).is_ok();
+    assert_eq!(
+        [r#""use":"sig""#, r#""use":"enc""#, r#""alg":"ES384""#, r#""key_ops":["encrypt"]"#].map(is_valid),
+        [true, false, false, false]
+    );
+}
+
+#[tokio::test]
+async fn the_header_cannot_evade_the_signature() {
+    let broker = broker_with_file(&[]).await;
+    let unsigned = jwt::signed_part(&json!({"alg": "none"}), &json!({"sub": "alice", "iat": 1000, "exp": 2000})) + ".";
+    assert!(present(&broker, &unsigned).starts_with("the token's algorithm is \"none\""));
+    for (header, expected) in [
+        (json!({"alg": "HS256"}), "algorithm is \"HS256\""),
+        (json!({"alg": "RS256", "kid": "P-256"}), "matches no key"),
+        (json!({"alg": "ES256", "kid": "rsa"}), "matches no key"),
+        (json!({"alg": "ES256", "crit": ["b64"]}), "critical header"),
+        (json!({"alg": "ES256", "pad": "x".repeat(100_000)}), "larger than 128 KiB"),
+    ] {
+        assert!(present(&broker, &token(&header, &json!({}))).contains(expected), "{expected}");
+    }
+}
+
+#[tokio::test]
+async fn claims_are_checked() {
+    let lax = broker_with_file(&[]).await;
+    let expectations = [
+        ("sasl.oauthbearer.expected.audience", "a,b"),
+        ("sasl.oauthbearer.expected.issuer", "i"),
+        ("sasl.oauthbearer.sub.claim.name", "iss"),
+    ];
+    let strict = broker_with_file(&expectations).await;
+    for (broker, claims, expected) in [
+        (&lax, json!({"exp": 1471}), "User:alice"),
+        (&lax, json!({"exp": 1470}), "expired 30 s ago"),
+        (&lax, json!({"exp": 1e300, "nbf": 1530}), "User:alice"),
+        (&lax, json!({"nbf": 1531}), "not valid for another 31 s"),
+        (&lax, json!({"iat": 2001}), "expires before it begins"),
+        (&lax, json!({"exp": "2000"}), "exp is not a time"),
+        (&lax, json!({"exp": null}), "lacks the claim exp"),
+        (&lax, json!({"iat": null}), "lacks the claim iat"),
+        (&lax, json!({"sub": " "}), "lacks the claim sub"),
+        (&lax, json!({"aud": "a"}), "audience is \"a\""),
+        (&strict, json!({"aud": ["c", "b"], "iss": "i"}), "User:i"),
+        (&strict, json!({"aud": "c", "iss": "i"}), "audience is \"c\""),
+        (&strict, json!({"aud": "a", "iss": "j"}), "issuer is \"j\""),
+        (&strict, json!({"iss": "i"}), "lacks the claim aud"),
+        (&strict, json!({"aud": "a"}), "lacks the claim iss"),
+    ] {
+        let outcome = present(broker, &token(&json!({"alg": "ES256"}), &claims));
+        assert!(outcome.contains(expected), "{claims}: {outcome}");
+    }
+}
+
+#[tokio::test]
+async fn a_missing_expectation_is_a_warning_unless_it_is_forbidden() {
+    for claim in ["audience", "issuer"] {
+        let (expected, allowance) = (format!("sasl.oauthbearer.expected.{claim}"), format!("sasl.oauthbearer.allow.unverified.{claim}"));
+        let is_warned = |broker: SaslServer| broker.warnings().concat().contains(&expected);
+        let forbidden = (allowance.as_str(), "false");
+        assert!(is_warned(broker_with_file(&[]).await));
+        assert!(!is_warned(broker_with_file(&[forbidden, (expected.as_str(), "x")]).await));
+        assert!(broker(&format!("file://{DATA}/jwks.json"), &[forbidden]).await.is_err_and(|error| error.contains(&allowance)));
+    }
+}
+
+#[tokio::test]
+async fn an_unknown_key_reloads_the_keys() {
+    let issuer = Issuer::start(&[(503, ""), (200, JWKS), (200, &JWKS.replace(r#""kid": "P-256""#, r#""kid": "new""#))], None).await;
+    let broker = broker(&issuer.url, &[]).await.unwrap();
+    until(|| present(&broker, &token_of_key("new")) == "User:alice").await;
+    assert!(present(&broker, &token_of_key("P-256")).ends_with("which the JWKS does not have"));
+}
+
+#[tokio::test]
+async fn keys_outlast_a_failure_but_not_their_removal() {
+    for (later, is_accepted) in [((404, ""), true), ((200, "<html>"), true), ((200, r#"{"keys":[]}"#), false)] {
+        let issuer = Issuer::start(&[(200, JWKS), later], None).await;
+        let broker = broker(&issuer.url, &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "1")]).await.unwrap();
+        until(|| issuer.requests().len() > 2).await;
+        assert_eq!(present(&broker, &token_of_key("P-256")) == "User:alice", is_accepted);
+    }
+}
+
+#[tokio::test]
+async fn the_task_ends_with_the_server() {
+    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    let broker = broker_with_file(&[]).await;
+    assert_eq!(tasks(), 1);
+    drop(broker);
+    until(|| tasks() == 0).await;
+}
+
+#[tokio::test]
+async fn a_broker_does_not_start_without_keys() {
+    let huge = " ".repeat(2 << 20);
+    for (response, expected) in [
+        ((302, ""), "302 Found: use the URL that it redirects to"),
+        ((200, r#"{"jwks_uri":""}"#), "use the URL in its field jwks_uri"),
+        ((200, r#"{"keys":[{"kty":"oct","k":"AA"}]}"#), "the JWKS has no key"),
+        ((200, &huge), "larger than 1 MiB"),
+    ] {
+        let error = broker(&format!("{}?secret", Issuer::start(&[response], None).await.url), &[]).await.unwrap_err();
+        assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+    }
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
+    let limits = [("sasl.login.read.timeout.ms", "20"), ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "0")];
+    assert!(broker(&format!("http://{address}"), &limits).await.unwrap_err().ends_with("no response within 20 ms"));
+    assert!(broker(&format!("http://a:secret@{address}"), &limits).await.unwrap_err().ends_with("or file:/PATH"));
+}
+
+#[tokio::test]
+async fn https_trusts_what_the_jaas_options_name() {
+    let [own, other] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
+    let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let builder = rustls::ServerConfig::builder_with_provider(Arc::new(PROVIDER.clone())).with_safe_default_protocol_versions().unwrap();
+    let config = builder.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap();
+    let issuer = Issuer::start(&[(200, JWKS)], Some(Arc::new(config).into())).await;
+    let trusting = async |pem: String| {
+        let text = format!("{OAUTH_MODULE} required ssl.truststore.type=PEM ssl.truststore.certificates={pem:?};");
+        broker(&issuer.url, &[("listener.name.x.oauthbearer.sasl.jaas.config", &text)]).await
+    };
+    assert!(trusting(other.cert.pem()).await.unwrap_err().ends_with("go into sasl.jaas.config)"));
+    trusting(own.cert.pem()).await.unwrap();
+    assert_eq!(issuer.requests(), ["GET - "]);
+}
+
+proptest! {
+    #[test]
+    fn a_changed_token_is_invalid(token in prop::sample::select(TOKENS.lines().collect::<Vec<_>>()), at: prop::sample::Index, new in "[a-zA-Z0-9.é]?") {
+        let at = at.index(token.len());
+        let changed = [&token[..at], &new, &token[at + 1..]].concat();
+        prop_assert_eq!(Jwt::parse(&changed).and_then(|jwt| Jwks::parse(JWKS)?.verify(&jwt)).is_ok(), changed == token);
+    }
+}

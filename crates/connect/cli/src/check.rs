@@ -1,0 +1,180 @@
+//! `ottla connect check`: how each connector of another cluster would run with ottla.
+//!
+//! Invariant: it sends only `GET`, because a validation would make the cluster connect to the
+//! connector's system.
+
+use hyper::Method;
+use ottla_cli::args::listed;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{self, Cut, Format, TableCell, Tone, print_json};
+use ottla_cli::session::Session;
+use ottla_connect_api::Properties;
+use ottla_connect_rest::{Fit, encoded};
+use serde_json::{Value, json};
+
+use crate::client::{Client, items, path_of, text};
+use crate::explained::Explained;
+
+/// Returns how each of these configs would fare in this program.
+pub type Judge = Box<dyn FnOnce(&[Properties]) -> anyhow::Result<Vec<Fit>>>;
+
+/// A part of the name of a class, and the page of the manual with that connector's differences. The
+/// first that fits counts.
+const PAGES: [(&str, &str); 17] = [
+    ("debezium.connector.jdbc", "connectors/debezium-sink"),
+    ("JdbcSink", "connectors/jdbc-sink"),
+    ("JdbcSource", "connectors/jdbc-source"),
+    ("Postgres", "connectors/postgres"),
+    ("MySql", "connectors/mysql"),
+    ("MariaDb", "connectors/mysql"),
+    ("FileStream", "connectors/files"),
+    ("Datagen", "connectors/datagen"),
+    ("Mirror", "mirror-maker"),
+    ("Mongo", "connectors/mongodb"),
+    ("Elasticsearch", "connectors/search"),
+    ("Opensearch", "connectors/search"),
+    ("Redis", "connectors/redis"),
+    ("S3", "connectors/s3"),
+    ("Lambda", "connectors/lambda"),
+    ("Http", "connectors/http"),
+    ("Salesforce", "connectors/salesforce"),
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Runs {
+    Natively,
+    AsJar,
+    Not,
+}
+
+impl Runs {
+    fn name(self) -> &'static str {
+        match self {
+            Runs::Natively => "native",
+            Runs::AsJar => "jar",
+            Runs::Not => "cannot",
+        }
+    }
+
+    fn tone(self) -> Tone {
+        match self {
+            Runs::Natively => Tone::Good,
+            Runs::AsJar => Tone::Warning,
+            Runs::Not => Tone::Bad,
+        }
+    }
+}
+
+struct Verdict<'a> {
+    name: &'a str,
+    class: &'a str,
+    runs: Runs,
+    /// Why it does not run natively.
+    reasons: Vec<String>,
+    differences: Vec<String>,
+    page: Option<String>,
+}
+
+pub(crate) async fn run(session: &mut Session, client: &Client, judge: Judge) -> anyhow::Result<Exit> {
+    let (names, configs) = connectors(client).await?;
+    let mut verdicts = Vec::new();
+    for ((name, config), fit) in names.iter().zip(&configs).zip(judge(&configs)?) {
+        verdicts.push(verdict(client, name, config, fit).await?);
+    }
+    if session.format() == Format::Json {
+        print_json(session, &verdicts.iter().map(Verdict::to_json).collect::<Value>())?;
+    } else if verdicts.is_empty() {
+        session.warn(format_args!("{} has no connectors", client.url));
+    } else {
+        table(session, &verdicts).print(session)?;
+    }
+    Ok(if verdicts.iter().any(|it| it.runs == Runs::Not) { Exit::FAILURE } else { Exit::SUCCESS })
+}
+
+async fn connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Properties>)> {
+    // A worker that starts lists only what it has read so far, but answers this when it has read all.
+    client.find(&path_of("any", "")).await?;
+    let listed = client.get("/connectors").await?;
+    if !listed.is_array() {
+        return Err(Failure::new(format!("{} has no list of connectors", client.url)).advise("name a worker of Kafka Connect").into());
+    }
+    let mut names: Vec<String> = items(&listed).iter().map(|name| text(name).to_owned()).collect();
+    names.sort();
+    let (expanded, mut configs) = (client.get("/connectors?expand=info").await?, Vec::new());
+    for name in &names {
+        let info = match expanded.get(name) {
+            Some(it) => it["info"].clone(),
+            None => client.connector(name).await?,
+        };
+        let fields = info["config"].as_object().into_iter().flatten();
+        configs.push(fields.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect());
+    }
+    Ok((names, configs))
+}
+
+async fn verdict<'a>(client: &Client, name: &'a str, config: &'a Properties, fit: Fit) -> anyhow::Result<Verdict<'a>> {
+    let class = config.get("connector.class").map_or("", |class| class.trim());
+    let Fit { mut lacking, errors: mut reasons, differences } = fit;
+    // ottla's default is another, so its validation finds nothing.
+    if class.ends_with("PostgresConnector") && !config.contains_key("plugin.name") {
+        reasons.push("Without plugin.name, Debezium's slot uses decoderbufs; ottla needs one with pgoutput.".to_owned());
+    }
+    if lacking.is_empty() && reasons.is_empty() {
+        return Ok(Verdict { name, class, runs: Runs::Natively, reasons, differences, page: page_of(class) });
+    }
+    reasons.extend((!lacking.is_empty()).then(|| format!("ottla lacks {}.", listed(&lacking, "and"))));
+    lacking.retain(|other| other != class);
+    let mut missing = Vec::new();
+    for needed in std::iter::once(class).chain(lacking.iter().map(String::as_str)) {
+        if !has_plugin(client, needed).await? {
+            missing.push(needed);
+        }
+    }
+    let runs = if missing.is_empty() { Runs::AsJar } else { Runs::Not };
+    reasons.extend((runs == Runs::Not).then(|| format!("The cluster has no jar with {}.", listed(missing, "or"))));
+    Ok(Verdict { name, class, runs, reasons, differences: Vec::new(), page: None })
+}
+
+/// Before Kafka 3.2 a worker describes no plugin, so there a stored config counts as proof.
+async fn has_plugin(client: &Client, class: &str) -> anyhow::Result<bool> {
+    let (status, answer) = client.send(Method::GET, &format!("/connector-plugins/{}/config", encoded(class)), None).await?;
+    Ok(!(status.is_client_error() && text(&answer["message"]).contains(class)))
+}
+
+fn page_of(class: &str) -> Option<String> {
+    let class = class.to_ascii_lowercase();
+    PAGES.iter().find(|(part, _)| class.contains(&part.to_ascii_lowercase())).map(|(_, page)| format!("docs/connect/{page}.md"))
+}
+
+impl Verdict<'_> {
+    fn to_json(&self) -> Value {
+        json!({"name": self.name, "class": self.class, "runs": self.runs.name(), "reasons": self.reasons,
+               "differences": self.differences, "page": self.page})
+    }
+}
+
+fn table(session: &Session, verdicts: &[Verdict<'_>]) -> Explained {
+    let columns = [output::text("CONNECTOR").cut(Cut::Middle), output::text("CLASS").cut(Cut::Front), output::text("RUNS")];
+    let mut table = Explained::new(session, &columns, "NOTES");
+    for it in verdicts {
+        let page = it.page.as_ref().map(|page| format!("The connector's differences are in {page}."));
+        let notes: Vec<&str> = it.reasons.iter().chain(&it.differences).chain(&page).map(String::as_str).collect();
+        let cells = vec![it.name.into(), it.class.into(), TableCell::toned(it.runs.name(), it.runs.tone())];
+        table.row(cells, (!notes.is_empty()).then(|| notes.join(" ")));
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_page_lists_differences() {
+        for (part, _) in PAGES {
+            let page = page_of(part).expect("a page");
+            let text = std::fs::read_to_string(format!("{}/../../../{page}", env!("CARGO_MANIFEST_DIR"))).expect("the page exists");
+            assert!(text.contains("## Differences"), "{page}");
+        }
+    }
+}

@@ -1,0 +1,48 @@
+use bigdecimal::RoundingMode::{Ceiling, Down, Floor, HalfDown, HalfUp};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::*;
+
+/// tests/golden/decimals/Cases.java writes the table, and explains it.
+#[test]
+fn decimals_are_those_of_java() {
+    for line in include_str!("../../../../../tests/golden/decimals/cases.jsonl").lines() {
+        let java: Value = serde_json::from_str(line).unwrap();
+        let input = java["input"].as_str().unwrap();
+        let describe = |number: BigDecimal| {
+            json!({
+                "input": input,
+                "text": text(&number),
+                "plain": plain_text(&number),
+                "precision": number.digits(),
+                "scale": number.fractional_digit_count(),
+                "long": long_value(&number),
+                "double": format!("{:x}", double_value(&number).to_bits()),
+                "float": format!("{:x}", float_text(&number).parse::<f32>().unwrap().to_bits()),
+                "bytes": to_bytes(&number).iter().map(|byte| format!("{byte:02x}")).collect::<String>(),
+                "rounded": ([HalfUp, HalfDown, Ceiling, Floor, Down].map(|mode| text(&number.with_scale_round(2, mode)))),
+                "exact": set_scale(&number, 2).as_ref().map(text),
+            })
+        };
+        assert_eq!(parse(input).map_or(json!({"input": input, "text": null}), describe), java);
+    }
+}
+
+#[test]
+fn digits_and_exponents_have_limits() {
+    assert!(parse(&"9".repeat(MAX_TEXT)).is_some() && parse("1e16383").is_some() && parse("1e-16383").is_some());
+    assert_eq!([&"9".repeat(MAX_TEXT + 1), "1e16384", "0.1e-16383"].map(parse), [None, None, None]);
+    // Neither of these would end if it computed the power of ten.
+    let tiny = from_bytes(&[1], i64::MAX);
+    assert_eq!((set_scale(&tiny, 2), long_value(&tiny)), (None, 0));
+}
+
+proptest! {
+    #[test]
+    fn texts_and_bytes_are_read_back(bytes in prop::collection::vec(any::<u8>(), 1..20), scale in -50..50_i64) {
+        let number = from_bytes(&bytes, scale);
+        prop_assert_eq!(parse(&text(&number)).unwrap().into_bigint_and_scale(), from_bytes(&to_bytes(&number), scale).into_bigint_and_scale());
+        prop_assert_eq!(parse(&plain_text(&number)), Some(number));
+    }
+}

@@ -1,0 +1,142 @@
+//! Which texts are accepted, and how they are printed.
+
+use proptest::prelude::*;
+
+use super::{doubling, json, record, schema, try_parse};
+use crate::limits::{AVRO_NAME_BYTES, DEPTH};
+use crate::{Dependency, SchemaError, SchemaType, Strictness};
+
+const MESSY: &str = "/* an order */ {'z':{'b':1.50,'a':2e7},'aliases':['x.Old','shop.Bill'],'fields':[ // its fields
+    {'default':16777217,'type':{'type':'float'},'name':'f','order':'IGNORE','doc':'a\\u001f\\/'},
+    {'name':'next','type':['null','shop.Order'],'default':null}],'name':'shop.Order','type':'record','a':-0}";
+
+#[test]
+fn the_canonical_text_has_the_order_and_the_numbers_of_java() {
+    let expected = "{'type':'record','name':'Order','namespace':'shop','fields':[\
+        {'name':'f','type':'float','doc':'a\\u001F/','default':16777217,'order':'ignore'},\
+        {'name':'next','type':['null','Order'],'default':null}],'z':{'b':1.5,'a':2.0E7},'a':0,'aliases':['x.Old','Bill']}";
+    assert_eq!(schema(MESSY).canonical(), json(expected));
+}
+
+#[test]
+fn normalizing_sorts_keys_and_converts_defaults() {
+    let normalized = schema(MESSY).normalized().unwrap();
+    assert!(normalized.contains("\"default\":1.6777216E7"), "{normalized}");
+    assert!(normalized.ends_with(&json("'a':0,'z':{'a':2.0E7,'b':1.5},'aliases':['Bill','x.Old']}")), "{normalized}");
+}
+
+#[test]
+fn only_a_valid_logical_type_comes_first_when_normalized() {
+    let normalized = |key: &str| schema(&format!("{{'type':'int','logicalType':'date','{key}':'x'}}")).normalized().unwrap();
+    assert_eq!(normalized("a"), json("{'type':'int','logicalType':'date','a':'x'}"));
+    assert_eq!(normalized("java-class"), json("{'type':'int','java-class':'x','logicalType':'date'}"));
+}
+
+#[test]
+fn a_referenced_type_is_named_unless_the_format_is_resolved() {
+    let id = "{'type':'fixed','name':'Id','size':4}";
+    let dependencies = [Dependency { name: "Id".to_owned(), text: json(id).into() }];
+    let text = json(&record("R", "{'name':'id','type':'Id'}"));
+    let parsed = crate::parse(SchemaType::Avro, &text, &dependencies, Strictness::New).unwrap();
+    assert_eq!(parsed.canonical(), text);
+    assert_eq!(parsed.formatted("RESOLVED").unwrap(), json(&record("R", &format!("{{'name':'id','type':{id}}}"))));
+}
+
+#[test]
+fn json_is_read_and_printed_as_jackson_does() {
+    let strings = schema("'string'").codec(&crate::CodecOptions::default()).unwrap();
+    for line in include_str!("../../../../../../tests/golden/json/cases.jsonl").lines() {
+        let [text, needs, _, doubles, streamed]: [String; 5] = serde_json::from_str(line).unwrap();
+        let expected = ["", "comments", "digits", "surrogate"].contains(&&*needs).then(|| doubles.replace('\u{fffd}', "?"));
+        assert_eq!(crate::avro::without_comments(&text), expected, "{line}");
+        let (mut record, mut printed) = (Vec::new(), Vec::new());
+        let outcome = strings.encode(&text, &mut record).and_then(|()| strings.decode(&[], &record, &mut printed));
+        assert_eq!(outcome.ok().map(|()| printed), (needs.is_empty() && text.starts_with('"')).then(|| streamed.into_bytes()), "{line}");
+    }
+}
+
+#[test]
+fn a_refusal_names_the_place() {
+    for (fields, expected) in [
+        ("{'name':'a','type':{'type':'array','items':['X']}}", "\"R.a\": Undefined schema: X "),
+        ("{'name':'a','type':['int','int']}", "\"R.a\": the union has the type \"int\" twice"),
+        ("{'name':'a','type':'int'},{'name':'a','type':'int'}", "\"R.a\": the record has two fields"),
+        ("{'name':'a','type':'int','default':'1'}", "\"R.a\": Invalid default"),
+        ("{'name':'a','type':{'type':'fixed','name':'R','size':1}}", "\"R\": Can't redefine: R"),
+        ("{'name':'a-b','type':'int'}", "\"R\": the field name \"a-b\" contains '-'"),
+        ("\n{'name':'a',}", "invalid JSON: expected a name in double quotes but found '}' at line 2, column 13"),
+    ] {
+        let error = try_parse(&record("R", fields), Strictness::New).unwrap_err().to_string();
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_stored_schema_may_break_rules_that_a_new_one_keeps() {
+    for text in [record("my-shop.R", ""), record("Größe", ""), record("R", "{'name':'a','type':'int','default':null}")] {
+        assert!(try_parse(&text, Strictness::Stored).is_ok() && try_parse(&text, Strictness::New).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn types_nest_up_to_the_limit() {
+    let nested =
+        |levels| (0..levels).fold("'int'".to_owned(), |inner, n| record(&format!("R{n}"), &format!("{{'name':'a','type':[{inner}]}}")));
+    assert!(schema(&nested(DEPTH)).normalized().is_ok());
+    for text in [nested(DEPTH + 1), "[".repeat(100_000), doubling(60, "", ",'default':{}")] {
+        assert!(matches!(try_parse(&text, Strictness::New), Err(SchemaError::TooLarge(_))));
+    }
+}
+
+#[test]
+fn a_name_has_a_limit() {
+    for length in [AVRO_NAME_BYTES, AVRO_NAME_BYTES + 1] {
+        let name = "n".repeat(length);
+        for text in [
+            record(&format!("{}.R", &name[2..]), ""),
+            record("R", &format!("{{'name':'{name}','type':'int'}}")),
+            format!("{{'type':'enum','name':'E','symbols':['{name}']}}"),
+        ] {
+            assert_eq!(matches!(try_parse(&text, Strictness::New), Err(SchemaError::TooLarge(_))), length > AVRO_NAME_BYTES);
+        }
+    }
+}
+
+#[test]
+fn a_redefinition_does_not_compare_the_types_that_it_names_again() {
+    let list = |item: &dyn Fn(usize) -> String| (0..4_000).map(item).collect::<Vec<_>>().join(",");
+    let wide = record("Wide", &list(&|at| format!("{{'name':'f{at}','type':'int'}}")));
+    let holder = |name: &str, inner: &str| format!("{{'name':'{name}','type':{}}}", record("H", &format!("{{'name':'w','type':{inner}}}")));
+    let first = format!("{{'name':'a','type':{wide}}},{}", holder("b", &wide));
+    schema(&record("R", &format!("{first},{}", list(&|at| holder(&format!("c{at}"), "'Wide'")))));
+    for other in ["'int'".to_owned(), record("Other", ""), record("Wide", "")] {
+        let error = try_parse(&record("R", &format!("{first},{}", holder("c", &other))), Strictness::New).unwrap_err();
+        assert!(error.to_string().contains("Can't redefine"), "{error}");
+    }
+}
+
+#[test]
+fn the_pretty_text_is_indented() {
+    let expected = "{\n  'type': 'enum',\n  'name': 'E',\n  'doc': '[\\',',\n  'symbols': []\n}";
+    assert_eq!(schema(expected).pretty(), json(expected));
+}
+
+proptest! {
+    #[test]
+    fn a_damaged_text_is_refused_or_has_a_stable_canonical_text(at in 0..MESSY.len(), cut in 0..4_usize, insert in "[\\[\\]{}',:/*\\\\a-z0-9é-]{0,2}") {
+        let text = format!("{}{insert}{}", &MESSY[..at], &MESSY[MESSY.len().min(at + cut)..]);
+        if let Ok(parsed) = try_parse(&text, Strictness::New) {
+            let again = schema(&parsed.pretty());
+            prop_assert_eq!(again.canonical(), parsed.canonical());
+        }
+    }
+}
+
+#[test]
+fn an_outline_has_the_names_that_a_text_defines_and_lacks() {
+    let twice = record("In", "{'name':'money','type':'Money'}");
+    let fields = format!("{{'name':'a','type':{twice}}},{{'name':'b','type':{twice}}},{{'name':'c','type':['R','b.Id','Money']}}");
+    let outline = crate::avro::outline(&json(&format!("/* a comment */ {}", record("a.R", &fields))));
+    assert_eq!(outline.defined, ["a.R", "a.In", "a.In"]);
+    assert_eq!(outline.foreign, ["a.Money", "b.Id"]);
+}

@@ -1,0 +1,361 @@
+//! The definitions of Kafka 4.3's configs: names, types, defaults, validators, update modes and
+//! synonyms of broker, topic, group and client metrics configs.
+//!
+//! Invariant: this module only defines configs. `broker::config` decides which value is in force on
+//! a node.
+//! Invariant: the texts of [`ConfigError`] are Kafka's own, because clients and tools print them
+//! unchanged.
+//!
+//! Sources: `ConfigDef`, `AbstractKafkaConfig`, `LogConfig`, `GroupConfig`, `ClientMetricsConfigs`,
+//! `DynamicBrokerConfig`.
+
+mod broker;
+mod client_metrics;
+#[doc(hidden)]
+pub mod container;
+#[doc(hidden)]
+pub mod directory_names;
+pub mod documentation;
+mod effect;
+mod group;
+pub(crate) mod lookup;
+pub mod rules;
+pub mod synonyms;
+mod topic;
+pub(crate) mod unapplied;
+mod validator;
+mod value;
+pub mod variables;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::LazyLock;
+
+use super::schema::InvalidConfig;
+use crate::common::java_hash;
+pub use crate::protocol::config_type::ConfigType;
+use crate::protocol::error_code::ErrorCode;
+
+pub use effect::{Effect, suggestion};
+pub use validator::Validator;
+pub use value::ConfigValue;
+pub use value::double_text;
+
+/// How much a config matters to the node's operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Importance {
+    High,
+    Medium,
+    Low,
+}
+
+/// Whether and how a broker config can be changed while the node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpdateMode {
+    /// Only by a restart.
+    ReadOnly,
+    /// For one broker at a time.
+    PerBroker,
+    /// For one broker, or as the default of all brokers.
+    ClusterWide,
+}
+
+/// The value of a config that is not set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DefaultValue {
+    /// There is no default; the config must be set.
+    Required,
+    /// Java's null: unset.
+    Null,
+    /// This text, parsed as the config's type.
+    Text(&'static str),
+}
+
+/// The definition of one config.
+#[derive(Clone, Copy, Debug)]
+pub struct Definition {
+    pub name: &'static str,
+    pub config_type: ConfigType,
+    pub default: DefaultValue,
+    pub validator: Validator,
+    pub importance: Importance,
+    /// Internal configs can be set, but are described only if they are set.
+    pub internal: bool,
+    /// Only for broker configs. Topic, group and client metrics configs can always be changed.
+    pub update_mode: UpdateMode,
+    /// The broker config that supplies the default of this topic or group config.
+    pub synonym: Option<&'static str>,
+    /// The effect of setting it here.
+    pub effect: Effect,
+}
+
+impl Definition {
+    /// Returns whether the value is secret and must never be shown to a client.
+    pub fn is_sensitive(&self) -> bool {
+        self.config_type == ConfigType::Password
+    }
+
+    /// Parses and validates the text of a value.
+    pub fn parse(&self, text: &str) -> Result<ConfigValue, ConfigError> {
+        self.validated(ConfigValue::parse(self.name, self.config_type, text)?)
+    }
+
+    /// Returns the default value, or an error for a required config.
+    pub fn default_value(&self) -> Result<ConfigValue, ConfigError> {
+        match self.default {
+            DefaultValue::Required => {
+                Err(ConfigError::Config(format!("Missing required configuration \"{}\" which has no default value.", self.name)))
+            }
+            DefaultValue::Null => Ok(ConfigValue::Null),
+            DefaultValue::Text(text) => self.parse(text),
+        }
+    }
+
+    fn validated(&self, mut value: ConfigValue) -> Result<ConfigValue, ConfigError> {
+        if self.validator.wants_distinct_values() {
+            value.remove_duplicates();
+        }
+        self.validator.ensure_valid(self.name, &value)?;
+        Ok(value)
+    }
+
+    const fn internal(mut self) -> Definition {
+        self.internal = true;
+        self
+    }
+
+    const fn per_broker(mut self) -> Definition {
+        self.update_mode = UpdateMode::PerBroker;
+        self
+    }
+
+    const fn cluster_wide(mut self) -> Definition {
+        self.update_mode = UpdateMode::ClusterWide;
+        self
+    }
+
+    const fn synonym(mut self, broker_config: &'static str) -> Definition {
+        self.synonym = Some(broker_config);
+        self
+    }
+
+    const fn harmless(mut self, reason: &'static str) -> Definition {
+        self.effect = Effect::Harmless(reason);
+        self
+    }
+
+    const fn ignored(mut self, reason: &'static str) -> Definition {
+        self.effect = Effect::Ignored(reason);
+        self
+    }
+
+    const fn refused(self, reason: &'static str) -> Definition {
+        self.only(&[], reason)
+    }
+
+    const fn only(mut self, accepted: &'static [&'static str], reason: &'static str) -> Definition {
+        self.effect = Effect::Refused { accepted, reason };
+        self
+    }
+}
+
+const fn define(
+    name: &'static str,
+    config_type: ConfigType,
+    default: &'static str,
+    validator: Validator,
+    importance: Importance,
+) -> Definition {
+    definition(name, config_type, DefaultValue::Text(default), validator, importance)
+}
+
+const fn no_default(name: &'static str, config_type: ConfigType, validator: Validator, importance: Importance) -> Definition {
+    definition(name, config_type, DefaultValue::Null, validator, importance)
+}
+
+const fn required(name: &'static str, config_type: ConfigType, validator: Validator, importance: Importance) -> Definition {
+    definition(name, config_type, DefaultValue::Required, validator, importance)
+}
+
+const fn definition(
+    name: &'static str,
+    config_type: ConfigType,
+    default: DefaultValue,
+    validator: Validator,
+    importance: Importance,
+) -> Definition {
+    let (update_mode, effect) = (UpdateMode::ReadOnly, Effect::Applied);
+    Definition { name, config_type, default, validator, importance, internal: false, update_mode, synonym: None, effect }
+}
+
+/// Why a config was refused, with Kafka's text. The variants are Kafka's exception classes, because
+/// the error code that a client gets depends on the class and on where it was thrown.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigError {
+    /// `ConfigException`: a value of the wrong type or out of bounds.
+    #[error("{0}")]
+    Config(String),
+    /// `InvalidConfigurationException`: error code INVALID_CONFIG.
+    #[error("{0}")]
+    InvalidConfiguration(String),
+    /// `InvalidRequestException`: error code INVALID_REQUEST.
+    #[error("{0}")]
+    InvalidRequest(String),
+    /// `InvalidTopicException`: error code INVALID_TOPIC_EXCEPTION.
+    #[error("{0}")]
+    InvalidTopic(String),
+    /// Scala's failed `require`: settings that contradict each other. Kafka's text for clients
+    /// begins with "requirement failed: ".
+    #[error("{0}")]
+    Requirement(String),
+}
+
+impl From<ConfigError> for InvalidConfig {
+    /// Returns the error code that the controller uses for each of Kafka's exceptions.
+    fn from(error: ConfigError) -> InvalidConfig {
+        let code = match &error {
+            ConfigError::Config(_) | ConfigError::InvalidConfiguration(_) | ConfigError::Requirement(_) => ErrorCode::InvalidConfig,
+            ConfigError::InvalidRequest(_) => ErrorCode::InvalidRequest,
+            ConfigError::InvalidTopic(_) => ErrorCode::InvalidTopicException,
+        };
+        InvalidConfig { code, message: error.to_string() }
+    }
+}
+
+impl ConfigError {
+    /// Returns the error for an invalid value. `value` is printed as in Java.
+    pub fn invalid_value(name: &str, value: impl std::fmt::Display, reason: &str) -> ConfigError {
+        ConfigError::Config(format!("Invalid value {value} for configuration {name}: {reason}"))
+    }
+}
+
+/// The configs of one kind of resource.
+pub struct ConfigDef {
+    definitions: Vec<&'static Definition>,
+    by_name: HashMap<&'static str, &'static Definition>,
+    /// Those that are not internal, in the order of a Java hash map.
+    described: Vec<&'static Definition>,
+}
+
+/// Parsed values by name, one for every defined config.
+pub type ConfigValues = HashMap<&'static str, ConfigValue>;
+
+impl ConfigDef {
+    fn new(definitions: impl IntoIterator<Item = &'static Definition>) -> ConfigDef {
+        let definitions: Vec<_> = definitions.into_iter().collect();
+        let by_name = definitions.iter().map(|definition| (definition.name, *definition)).collect();
+        // Kafka's map lacks the internal configs, so they must not make this one grow.
+        let public: Vec<&'static Definition> = definitions.iter().copied().filter(|definition| !definition.internal).collect();
+        let order = java_hash::map_order(public.iter().map(|definition| definition.name), 16);
+        let described = order.into_iter().map(|index| public[index]).collect();
+        ConfigDef { definitions, by_name, described }
+    }
+
+    /// Returns the definition of a config, or None if there is no such config.
+    pub fn get(&self, name: &str) -> Option<&'static Definition> {
+        self.by_name.get(name).copied()
+    }
+
+    /// Returns all definitions in Kafka's order.
+    pub fn iter(&self) -> impl Iterator<Item = &'static Definition> + '_ {
+        self.definitions.iter().copied()
+    }
+
+    /// Returns the definitions that are described even if they are not set, in the order of Kafka's
+    /// response.
+    pub fn described(&self) -> impl Iterator<Item = &'static Definition> + '_ {
+        self.described.iter().copied()
+    }
+
+    /// Parses and validates every defined config, with the default for each one missing in `texts`.
+    /// Ignores unknown names.
+    pub fn parse(&self, texts: &BTreeMap<String, String>) -> Result<ConfigValues, ConfigError> {
+        let value_of = |definition: &'static Definition| match texts.get(definition.name) {
+            Some(text) => definition.parse(text),
+            None => definition.default_value(),
+        };
+        self.iter().map(|definition| Ok((definition.name, value_of(definition)?))).collect()
+    }
+}
+
+/// Returns the configs of a node (`server.properties`).
+pub fn broker() -> &'static ConfigDef {
+    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(broker::BROKER));
+    &DEF
+}
+
+/// Returns the configs of a topic.
+pub fn topic() -> &'static ConfigDef {
+    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(topic::TOPIC));
+    &DEF
+}
+
+/// Returns the configs of a group.
+pub fn group() -> &'static ConfigDef {
+    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(group::GROUP));
+    &DEF
+}
+
+/// Returns the configs of a client metrics subscription.
+pub fn client_metrics() -> &'static ConfigDef {
+    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| ConfigDef::new(client_metrics::CLIENT_METRICS));
+    &DEF
+}
+
+/// Returns the broker configs that can be changed while the node runs, including the replication
+/// quotas, which exist only there.
+pub fn dynamic_broker() -> &'static ConfigDef {
+    static DEF: LazyLock<ConfigDef> = LazyLock::new(|| {
+        let dynamic = broker::BROKER.iter().filter(|definition| definition.update_mode != UpdateMode::ReadOnly);
+        ConfigDef::new(broker::REPLICATION_QUOTAS.iter().chain(dynamic))
+    });
+    &DEF
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_default_is_valid() {
+        for def in [broker(), topic(), group(), client_metrics(), dynamic_broker()] {
+            for definition in def.iter().filter(|definition| definition.default != DefaultValue::Required) {
+                definition.default_value().unwrap_or_else(|error| panic!("{}: {error}", definition.name));
+            }
+        }
+    }
+
+    #[test]
+    fn no_config_is_defined_twice() {
+        for def in [broker(), topic(), group(), client_metrics(), dynamic_broker()] {
+            assert_eq!(def.definitions.len(), def.by_name.len());
+        }
+    }
+
+    #[test]
+    fn every_synonym_is_a_broker_config_of_the_same_type() {
+        for definition in topic().iter().chain(group().iter()) {
+            if let Some(synonym) = definition.synonym {
+                let broker = broker().get(synonym).unwrap_or_else(|| panic!("{synonym}"));
+                // As in Kafka, a group chooses one assignor from the broker's list.
+                let expected = if definition.name == "streams.assignor.name" { ConfigType::List } else { definition.config_type };
+                assert_eq!(broker.config_type, expected, "{synonym}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_missing_required_config_is_named() {
+        let error = broker().parse(&BTreeMap::new()).expect_err("process.roles has no default");
+        assert_eq!(error.to_string(), "Missing required configuration \"process.roles\" which has no default value.");
+    }
+
+    #[test]
+    fn the_order_of_a_response_is_that_of_javas_hash_map() {
+        // Each line has a kind of resource and a config's name, in the order in which Kafka 4.4
+        // lists them.
+        let recorded = include_str!("../../../../../../tests/golden/configs/order.txt");
+        let kinds = [("broker", broker()), ("topic", topic()), ("group", group()), ("client-metrics", client_metrics())];
+        let ours = kinds.iter().flat_map(|(kind, def)| def.described().map(move |definition| format!("{kind} {}", definition.name)));
+        assert_eq!(ours.collect::<Vec<_>>(), recorded.lines().collect::<Vec<_>>());
+    }
+}

@@ -1,0 +1,220 @@
+//! Reads and writes the objects of backups, checked and, if the segments are, encrypted.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesOrdered, StreamExt};
+use ottla_object_storage::Condition;
+
+use super::format::{self, Stored, Unreadable};
+use crate::{RemoteError, RemoteStorage};
+
+const MAX_OBJECT_BYTES: u64 = 2 << 30;
+/// So often a reader begins again because a running cluster has replaced an object.
+pub(super) const MAX_REPLACEMENTS: usize = 20;
+
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    /// An object was named by a listing or an index, and is not there.
+    #[error("{0}")]
+    Gone(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl BackupError {
+    pub(super) fn is_gone(&self) -> bool {
+        matches!(self, BackupError::Gone(_) | BackupError::Remote(RemoteError::Missing { .. }))
+    }
+}
+
+impl From<ottla_object_storage::Error> for BackupError {
+    fn from(error: ottla_object_storage::Error) -> BackupError {
+        RemoteError::Unavailable(error.to_string()).into()
+    }
+}
+
+pub(super) type Result<T> = std::result::Result<T, BackupError>;
+
+pub(super) fn failed(reason: impl Display) -> BackupError {
+    BackupError::Failed(reason.to_string())
+}
+
+/// Runs work that uses the disk or much CPU time.
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(failed)?
+}
+
+/// Repeats a read during which an object has gone, because a running cluster replaces its backups and
+/// lets segments expire. An object that is missed twice is lost.
+pub(super) async fn current<T, F: Future<Output = Result<T>>>(mut read: impl FnMut() -> F) -> Result<T> {
+    let mut missed = BTreeSet::new();
+    loop {
+        match read().await {
+            Err(error) if error.is_gone() && missed.len() < MAX_REPLACEMENTS && missed.insert(error.to_string()) => {}
+            result => return result,
+        }
+    }
+}
+
+/// Runs `width` parts at a time, and returns their results in their order.
+pub(super) async fn side_by_side<T>(width: usize, parts: Vec<BoxFuture<'_, Result<T>>>) -> Result<Vec<T>> {
+    let (mut parts, mut running, mut results) = (parts.into_iter(), FuturesOrdered::new(), Vec::new());
+    loop {
+        let room = width - running.len();
+        running.extend(parts.by_ref().take(room));
+        let Some(result) = running.next().await else { return Ok(results) };
+        results.push(result?);
+    }
+}
+
+/// The newest version of an object that is not damaged.
+pub(super) struct Newest<T> {
+    pub(super) sound: Option<(String, T)>,
+    /// What is wrong with the newer ones.
+    damage: Vec<String>,
+}
+
+impl<T> Newest<T> {
+    /// Returns the value for a restore, which must not take a damaged backup for a missing one.
+    pub(super) fn or_fail(self, warnings: &mut Vec<String>) -> Result<Option<T>> {
+        if let (None, Some(damage)) = (&self.sound, self.damage.first()) {
+            return Err(failed(format!("{damage}, and no older version is sound; put it back, or remove it to go on without it")));
+        }
+        warnings.extend(self.damage.iter().map(|damage| format!("{damage}; an older version is used")));
+        Ok(self.sound.map(|(_, value)| value))
+    }
+}
+
+/// The backups in one bucket.
+#[derive(Clone)]
+pub struct Store {
+    pub(super) storage: RemoteStorage,
+}
+
+impl Store {
+    pub fn new(storage: RemoteStorage) -> Store {
+        Store { storage }
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        self.storage.keys().is_some()
+    }
+
+    fn key(&self, name: &str) -> String {
+        self.storage.own_key(&format!("backup/{name}"))
+    }
+
+    pub(super) fn url(&self, name: &str) -> String {
+        self.storage.bucket().url_of(&self.key(name))
+    }
+
+    pub(super) fn damaged(&self, name: &str, reason: impl Display) -> BackupError {
+        RemoteError::Damaged { object: self.url(name), reason: reason.to_string() }.into()
+    }
+
+    /// Returns the sorted names that begin with `prefix`, without files such as `.DS_Store`.
+    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
+        let (objects, root) = (self.storage.bucket().list(&self.key(prefix)).await?, self.key(""));
+        let names = objects.iter().filter_map(|object| object.key.strip_prefix(&root));
+        let is_ours =
+            |name: &&str| name.rsplit('/').next().unwrap_or_default().bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        Ok(names.filter(is_ours).map(str::to_owned).collect())
+    }
+
+    pub(super) async fn get<T: Stored>(&self, name: &str) -> Result<T> {
+        let bytes = match self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await {
+            Err(error) if error.is_not_found() => return Err(RemoteError::Missing { object: self.url(name) }.into()),
+            bytes => bytes?,
+        };
+        let body = match (format::unframe(name, &bytes), self.storage.keys().cloned()) {
+            (Ok((false, body)), _) => body,
+            (Ok((true, body)), Some(keys)) => {
+                let name = name.to_owned();
+                blocking(move || Ok(Bytes::from(keys.open(&name, &body)?))).await?
+            }
+            (Ok((true, _)), None) => {
+                return Err(failed(format!(
+                    "{} is encrypted; give the cluster's rsm.config.encryption.*, to a tool with --remote-config",
+                    self.url(name)
+                )));
+            }
+            (Err(Unreadable::Damaged), _) => return Err(self.damaged(name, "its checksum is wrong")),
+            (Err(Unreadable::Version(version)), _) => {
+                return Err(failed(format!("{} has version {version} of the format; use a newer ottla", self.url(name))));
+            }
+        };
+        format::decode(body).map_err(|error| self.damaged(name, error))
+    }
+
+    /// Returns whether an object exists and is encrypted.
+    pub(super) async fn is_sealed(&self, name: &str) -> Result<bool> {
+        match self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await {
+            Err(error) if error.is_not_found() => Ok(false),
+            bytes => Ok(matches!(format::unframe(name, &bytes?), Ok((true, _)))),
+        }
+    }
+
+    /// Returns whether this store encrypts with another key than an object has.
+    pub(super) async fn has_old_key(&self, name: &str) -> Result<bool> {
+        let Some(keys) = self.storage.keys() else { return Ok(false) };
+        let bytes = self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await?;
+        Ok(!format::unframe(name, &bytes).is_ok_and(|(_, body)| keys.is_active_in(&body)))
+    }
+
+    /// `versions` are sorted, the oldest first.
+    pub(super) async fn newest<T: Stored>(&self, versions: &[String]) -> Result<Newest<T>> {
+        let mut damage = Vec::new();
+        for name in versions.iter().rev() {
+            match self.get(name).await {
+                Ok(value) => return Ok(Newest { sound: Some((name.clone(), value)), damage }),
+                Err(BackupError::Remote(error @ RemoteError::Damaged { .. })) => damage.push(error.to_string()),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Newest { sound: None, damage })
+    }
+
+    async fn pack(&self, name: &str, value: &impl Stored) -> Result<Bytes> {
+        let (body, name) = (format::encode(value).map_err(failed)?, name.to_owned());
+        match self.storage.keys().cloned() {
+            Some(keys) => blocking(move || Ok(format::frame(&name, true, &keys.seal(&name, &body)?))).await,
+            None => Ok(format::frame(&name, false, &body)),
+        }
+    }
+
+    /// Writes an object and reads it back, because the caller may go on to delete an older one.
+    pub(super) async fn put(&self, name: &str, value: &impl Stored) -> Result<()> {
+        let (bucket, key) = (self.storage.bucket(), self.key(name));
+        bucket.put(&key, self.pack(name, value).await?).await?;
+        let stored = bucket.get(&key, MAX_OBJECT_BYTES).await?;
+        format::unframe(name, &stored).map(drop).map_err(|_| self.damaged(name, "the store has not kept what was written"))
+    }
+
+    /// Writes an object unless it exists, and returns what it holds then.
+    pub(super) async fn put_once<T: Stored>(&self, name: &str, value: &T) -> Result<T> {
+        self.storage.bucket().try_put(&self.key(name), self.pack(name, value).await?, Condition::Absent).await?;
+        self.get(name).await
+    }
+
+    pub(super) async fn delete(&self, names: &[String]) -> Result<()> {
+        for name in names {
+            self.storage.bucket().delete(&self.key(name)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the number with which the name of the last version ends, or -1.
+pub(super) fn last_number(versions: &[String]) -> i64 {
+    versions.iter().rev().find_map(|name| name.rsplit(['/', '-']).next()?.parse().ok()).unwrap_or(-1)
+}
+
+/// Returns the number of a new version. The time keeps it above one that the listing has missed.
+pub(super) fn next_number(versions: &[String], now_ms: i64) -> i64 {
+    last_number(versions).saturating_add(1).max(now_ms)
+}

@@ -1,0 +1,243 @@
+//! Says which cluster owns a store.
+//!
+//! A cluster's id is not enough, because a clone has it too. So the owner keeps writing new random
+//! tokens, each first to its topic `__remote_log_owner` and then to the marker in the store. A cluster
+//! owns the store if its topic has the marker's token.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ottla_object_storage::Condition;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use serde_json::{Value, json};
+
+use crate::error::RemoteError;
+use crate::storage::RemoteStorage;
+
+const NAME: &str = "owner";
+const MAX_BYTES: u64 = 1 << 16;
+/// Each broker has this many keys for its tokens, so that compaction keeps the recent ones.
+const TOKEN_KEYS: i64 = 1024;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Marker {
+    pub cluster_id: String,
+    /// Tells the cluster's store from another that one of its brokers has claimed at the same time.
+    /// It is zero after [`hand_over`].
+    pub store_id: Uuid,
+    pub token: Uuid,
+}
+
+impl Marker {
+    fn crc(&self) -> u32 {
+        crc32c::crc32c(format!("{} {} {}", self.cluster_id, self.store_id, self.token).as_bytes())
+    }
+
+    pub fn to_bytes(&self) -> Bytes {
+        let (store_id, token) = (self.store_id.to_string(), self.token.to_string());
+        json!({"clusterId": self.cluster_id, "storeId": store_id, "token": token, "crc": self.crc()}).to_string().into()
+    }
+
+    pub fn parse(bytes: &[u8]) -> Option<Marker> {
+        let json: Value = serde_json::from_slice(bytes).ok()?;
+        let id = |name: &str| json[name].as_str()?.parse::<Uuid>().ok();
+        let marker = Marker { cluster_id: json["clusterId"].as_str()?.to_owned(), store_id: id("storeId")?, token: id("token")? };
+        (json["crc"] == marker.crc()).then_some(marker)
+    }
+}
+
+/// What a store has in the marker's place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Found {
+    Nothing,
+    /// With the checksum of the bytes.
+    Damaged(u32),
+    Marker(Marker),
+}
+
+/// Returns the marker's address, for messages.
+pub fn url(storage: &RemoteStorage) -> String {
+    storage.bucket().url_of(&storage.own_key(NAME))
+}
+
+/// Returns the marker, and the condition under which [`write()`] replaces only that one.
+pub async fn read(storage: &RemoteStorage) -> Result<(Found, Condition), RemoteError> {
+    match storage.bucket().get_versioned(&storage.own_key(NAME), MAX_BYTES).await {
+        Ok((bytes, version)) => {
+            Ok((Marker::parse(&bytes).map_or_else(|| Found::Damaged(crc32c::crc32c(&bytes)), Found::Marker), Condition::Unchanged(version)))
+        }
+        Err(error) if error.is_not_found() => Ok((Found::Nothing, Condition::Absent)),
+        Err(error) => Err(RemoteError::Unavailable(error.to_string())),
+    }
+}
+
+/// Tries to replace the marker. Only the next [`read`] tells who has won, because some stores ignore
+/// conditions.
+pub async fn write(storage: &RemoteStorage, marker: &Marker, condition: Condition) -> Result<(), RemoteError> {
+    let written = storage.bucket().try_put(&storage.own_key(NAME), marker.to_bytes(), condition).await;
+    written.map_err(|error| RemoteError::Unavailable(error.to_string()))
+}
+
+/// Returns the id of the cluster that has claimed a store.
+pub async fn owner(storage: &RemoteStorage) -> Result<Option<String>, RemoteError> {
+    match read(storage).await?.0 {
+        Found::Nothing => Ok(None),
+        Found::Damaged(_) => Err(RemoteError::Damaged { object: url(storage), reason: "it is not a valid marker".to_owned() }),
+        Found::Marker(marker) => Ok(Some(marker.cluster_id)),
+    }
+}
+
+/// Gives the store to a new cluster. Its old owner then neither uploads nor deletes.
+pub async fn hand_over(storage: &RemoteStorage, cluster_id: &str) -> Result<(), RemoteError> {
+    let marker = Marker { cluster_id: cluster_id.to_owned(), store_id: Uuid::ZERO, token: Uuid::random(&mut Random::from_entropy()) };
+    for _ in 0..10 {
+        match read(storage).await? {
+            (Found::Marker(found), _) if found.cluster_id == cluster_id => return Ok(()),
+            (_, condition) => write(storage, &marker, condition).await?,
+        }
+    }
+    Err(RemoteError::Unavailable(format!("another cluster keeps writing {}; stop it first", url(storage))))
+}
+
+/// A record of `__remote_log_owner`. Keys and values are text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Note {
+    pub key: String,
+    pub value: Option<String>,
+}
+
+impl Note {
+    /// `offset` is the end of the topic.
+    pub fn token(broker_id: i32, offset: i64, token: Uuid) -> Note {
+        Note { key: format!("token {broker_id}-{}", offset % TOKEN_KEYS), value: Some(token.to_string()) }
+    }
+
+    /// Says that a marker with this id exists. The first such note names the cluster's store. Each
+    /// has its own key, so that compaction keeps the first.
+    pub fn store(store_id: Uuid, unique: Uuid) -> Note {
+        Note { key: format!("store {unique}"), value: Some(store_id.to_string()) }
+    }
+
+    /// Says where the cluster's brokers run, with one word for each.
+    pub fn places(places: &[String]) -> Note {
+        Note { key: "broker places".to_owned(), value: Some(places.join(" ")) }
+    }
+
+    /// Begins the grace time of a deleted topic, or forgets the topic.
+    pub fn deleted(topic_id: Uuid, topic: Option<&DeletedTopic>) -> Note {
+        Note { key: format!("deleted {topic_id}"), value: topic.map(|topic| format!("{} {}", topic.name, topic.deleted_ms)) }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeletedTopic {
+    pub name: String,
+    pub deleted_ms: i64,
+}
+
+/// The content of `__remote_log_owner`.
+#[derive(Debug, Default)]
+pub struct Notes {
+    tokens: BTreeMap<String, Uuid>,
+    last_token: Uuid,
+    pub store_id: Option<Uuid>,
+    pub places: Vec<String>,
+    pub deleted_topics: BTreeMap<Uuid, DeletedTopic>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Ours,
+    /// This cluster may claim the store.
+    Free,
+    /// `code` lets an operator take the store over. It is good once, because a claim changes it.
+    Foreign {
+        reason: String,
+        code: String,
+    },
+}
+
+impl Notes {
+    /// Skips what it does not understand, which a later release may have written.
+    pub fn apply(&mut self, note: &Note) {
+        let id = note.value.as_ref().and_then(|value| value.parse::<Uuid>().ok());
+        match (note.key.split_once(' '), id) {
+            (Some(("token", key)), Some(token)) => {
+                self.tokens.insert(key.to_owned(), token);
+                self.last_token = token;
+            }
+            (Some(("store", _)), _) => self.store_id = self.store_id.or(id),
+            (Some(("broker", "places")), _) => {
+                self.places = note.value.as_deref().unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+            }
+            (Some(("deleted", topic_id)), _) => {
+                let Ok(topic_id) = topic_id.parse::<Uuid>() else { return };
+                let words = note.value.as_ref().and_then(|value| value.split_once(' '));
+                match words.and_then(|(name, ms)| Some(DeletedTopic { name: name.to_owned(), deleted_ms: ms.parse().ok()? })) {
+                    Some(topic) => self.deleted_topics.insert(topic_id, topic),
+                    None => self.deleted_topics.remove(&topic_id),
+                };
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether a cluster of this id has claimed the store, while the notes know of no claim at all.
+    pub fn lack_own_marker(&self, found: &Found, cluster_id: &str) -> bool {
+        self.store_id.is_none() && matches!(found, Found::Marker(it) if it.cluster_id == cluster_id)
+    }
+
+    pub fn judge(&self, found: &Found, cluster_id: &str) -> Verdict {
+        const ELSEWHERE: &str = "this broker has another bucket or prefix than its cluster has used";
+        let foreign = |reason: String, code: &dyn ToString| Verdict::Foreign { reason, code: code.to_string() };
+        match found {
+            Found::Nothing if self.store_id.is_none() => Verdict::Free,
+            Found::Nothing => foreign(format!("is missing, so {ELSEWHERE}"), &self.last_token),
+            Found::Damaged(crc) => foreign("is damaged".to_owned(), crc),
+            Found::Marker(it) if it.cluster_id != cluster_id => foreign(format!("belongs to cluster {}", it.cluster_id), &it.token),
+            Found::Marker(it) if it.store_id.is_zero() => Verdict::Free,
+            Found::Marker(it) if !self.tokens.values().any(|token| *token == it.token) => {
+                foreign("belongs to another cluster with the same id, such as a clone or its original".to_owned(), &it.token)
+            }
+            Found::Marker(it) if self.store_id.is_some_and(|id| id != it.store_id) => foreign(format!("shows that {ELSEWHERE}"), &it.token),
+            Found::Marker(_) => Verdict::Ours,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn marker(cluster_id: &str, store_id: u128, token: u128) -> Marker {
+        Marker { cluster_id: cluster_id.to_owned(), store_id: Uuid::from_u128(store_id), token: Uuid::from_u128(token) }
+    }
+
+    #[test]
+    fn only_the_cluster_with_the_token_owns_its_first_store() {
+        let (mut notes, id) = (Notes::default(), Uuid::from_u128);
+        assert_eq!(notes.judge(&Found::Nothing, "a"), Verdict::Free);
+        for note in [Note::token(1, 0, id(5)), Note::token(2, 0, id(6)), Note::store(id(1), id(8)), Note::store(id(2), id(9))] {
+            notes.apply(&note);
+        }
+        assert_eq!(notes.judge(&Found::Marker(marker("a", 1, 5)), "a"), Verdict::Ours);
+        assert_eq!(notes.judge(&Found::Marker(marker("a", 0, 7)), "a"), Verdict::Free);
+        let others = [marker("b", 1, 5), marker("b", 0, 7), marker("a", 1, 7), marker("a", 2, 6)].map(Found::Marker);
+        for found in others.iter().chain(&[Found::Nothing, Found::Damaged(1)]) {
+            assert!(matches!(notes.judge(found, "a"), Verdict::Foreign { .. }), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn no_flipped_bit_gives_another_marker() {
+        let written = marker("a", 1, 5);
+        let bytes = written.to_bytes();
+        assert_eq!(Marker::parse(&bytes).as_ref(), Some(&written));
+        for bit in 0..bytes.len() * 8 {
+            let mut changed = bytes.to_vec();
+            changed[bit / 8] ^= 1 << (bit % 8);
+            assert!(Marker::parse(&changed).is_none_or(|read| read == written));
+        }
+    }
+}

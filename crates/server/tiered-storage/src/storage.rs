@@ -1,0 +1,259 @@
+//! Writes, reads and deletes the segments in a bucket. Source: Kafka's `RemoteStorageManager`.
+//!
+//! Invariant: nothing that the store returns reaches a caller unchecked.
+//! Invariant: files, checksums, compression and encryption are handled on blocking threads.
+//! Invariant: their caller allocates the buffers of blocks. The allocator keeps freed memory with the
+//! thread that took it, and hundreds of blocking threads would keep gigabytes.
+
+mod download;
+mod listing;
+mod read;
+mod upload;
+mod verify;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_object_storage::{Bucket, ErrorKind};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::Instant;
+
+use crate::cache::{Cache, CacheStats, Kind};
+use crate::config::Config;
+use crate::encryption::{self, Keys};
+use crate::error::RemoteError;
+use crate::layout::{self, LOCAL_FOLDER, Layout};
+use crate::segment::SegmentMetadata;
+pub use read::{Batches, FoundRecord};
+
+/// The values of `remote.log.storage.manager.class.name` whose objects ottla reads and writes.
+pub const AIVEN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
+pub const LOCAL_CLASS: &str = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage";
+
+/// The segments in a bucket. Clones share one cache.
+#[derive(Clone)]
+pub struct RemoteStorage(Arc<Shared>);
+
+struct Shared {
+    bucket: Bucket,
+    layout: Layout,
+    config: Config,
+    cache: Arc<Cache>,
+    /// Limits the threads that check and decode for readers, so that cores remain for other clients.
+    decoders: Arc<Semaphore>,
+    /// Unusually large manifests and batches are read one at a time, which limits their memory.
+    large_manifest: Mutex<()>,
+    large_batch: Mutex<()>,
+    /// When the rate limit allows the next write.
+    next_write: Mutex<Option<Instant>>,
+}
+
+impl fmt::Debug for RemoteStorage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "RemoteStorage({self})")
+    }
+}
+
+/// The URL of the segments, without secrets.
+impl fmt::Display for RemoteStorage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name(&self.0.config.prefix).trim_end_matches('/'))
+    }
+}
+
+impl RemoteStorage {
+    /// Takes the plug-in's class, which may be empty, and the settings after `rsm.config.`.
+    pub fn from_config(class_name: &str, settings: &BTreeMap<String, String>) -> Result<RemoteStorage, RemoteError> {
+        match (class_name.trim(), settings.get("dir")) {
+            ("" | AIVEN_CLASS, _) => {
+                let (bucket, warnings) = Bucket::from_settings(settings).map_err(|error| RemoteError::Config(error.to_string()))?;
+                RemoteStorage::new(bucket, Layout::Aiven, settings, warnings)
+            }
+            (LOCAL_CLASS, Some(dir)) => RemoteStorage::with_bucket(Bucket::directory(dir), Layout::LocalTieredStorage, settings),
+            (LOCAL_CLASS, None) => {
+                let dir = std::env::temp_dir().join(format!("{LOCAL_FOLDER}-{}", u64::from_be_bytes(encryption::random::<8>()?)));
+                let warning = format!("rsm.config.dir is not set, so remote segments go to {} and are lost at a restart", dir.display());
+                RemoteStorage::new(Bucket::directory(dir), Layout::LocalTieredStorage, settings, vec![warning])
+            }
+            (other, _) => Err(RemoteError::Config(format!(
+                "remote.log.storage.manager.class.name={other} is not supported; ottla has the formats of {AIVEN_CLASS} and {LOCAL_CLASS}"
+            ))),
+        }
+    }
+
+    /// Uses Aiven's layout below a URL, which replaces the bucket that `settings` name.
+    pub fn from_url(url: &str, settings: &BTreeMap<String, String>) -> Result<RemoteStorage, RemoteError> {
+        let mut settings = settings.clone();
+        for name in ["backend.class", "root", "s3.bucket.name", "gcs.bucket.name", "azure.container.name"] {
+            settings.remove(&format!("storage.{name}"));
+        }
+        settings.insert("storage.url".to_owned(), url.to_owned());
+        RemoteStorage::from_config(AIVEN_CLASS, &settings)
+    }
+
+    pub fn with_bucket(bucket: Bucket, layout: Layout, settings: &BTreeMap<String, String>) -> Result<RemoteStorage, RemoteError> {
+        RemoteStorage::new(bucket, layout, settings, Vec::new())
+    }
+
+    /// Opens a URL in the layout that it has. `properties` are a broker's, or bare settings.
+    pub async fn discover(url: &str, properties: &BTreeMap<String, String>) -> Result<RemoteStorage, RemoteError> {
+        let mut settings = settings_in(properties);
+        let place = url.split('?').next().unwrap_or(url).trim_end_matches('/');
+        // The URL may name the folder of `key.prefix` already. A bucket of that name does not count.
+        let path = format!("{}/", place.split_once("://").map_or(place, |(_, rest)| rest));
+        settings.retain(|name, value| name != "key.prefix" || !path.ends_with(&format!("/{}", value.trim())));
+        let url = match place.strip_suffix(LOCAL_FOLDER) {
+            Some(parent) if parent.ends_with('/') && !url.contains("://") => parent,
+            _ => url,
+        };
+        let storage = RemoteStorage::from_url(url, &settings)?;
+        // The login may allow only the prefix. This also keeps the other layout's folder out of errors.
+        let prefix = &storage.0.config.prefix;
+        let top = storage.bucket().folders(prefix).await?;
+        if !prefix.is_empty() || !top.iter().any(|folder| folder == LOCAL_FOLDER) {
+            return Ok(storage);
+        }
+        let folders = storage.bucket().folders(&format!("{LOCAL_FOLDER}/")).await?;
+        // The folder's name could also be a prefix for the plug-in, whose keys have one more part.
+        if let Some(folder) = folders.first()
+            && storage.bucket().folders(&format!("{folder}/")).await?.is_empty()
+        {
+            return RemoteStorage::with_bucket(storage.bucket().clone(), Layout::LocalTieredStorage, &settings);
+        }
+        Ok(storage)
+    }
+
+    fn new(
+        bucket: Bucket,
+        layout: Layout,
+        settings: &BTreeMap<String, String>,
+        warnings: Vec<String>,
+    ) -> Result<RemoteStorage, RemoteError> {
+        let mut config = Config::parse(layout, settings).map_err(|reason| RemoteError::Config(format!("rsm.config: {reason}")))?;
+        config.warnings.extend(warnings);
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Ok(RemoteStorage(Arc::new(Shared {
+            bucket,
+            layout,
+            cache: Cache::new(config.budget, config.limits),
+            config,
+            decoders: Arc::new(Semaphore::new((cores / 2).max(2))),
+            large_manifest: Mutex::new(()),
+            large_batch: Mutex::new(()),
+            next_write: Mutex::new(None),
+        })))
+    }
+
+    /// Returns a line for each setting that has no effect.
+    pub fn warnings(&self) -> &[String] {
+        &self.0.config.warnings
+    }
+
+    pub fn layout(&self) -> Layout {
+        self.0.layout
+    }
+
+    pub fn bucket(&self) -> &Bucket {
+        &self.0.bucket
+    }
+
+    /// Returns the key for an object that is not a segment's, such as a backup.
+    pub fn own_key(&self, name: &str) -> String {
+        match self.0.layout {
+            Layout::Aiven => format!("{}ottla/{name}", self.0.config.prefix),
+            // Kafka's class expects only partitions in its folder.
+            Layout::LocalTieredStorage => format!("ottla/{name}"),
+        }
+    }
+
+    /// Returns the keys, if new objects must be encrypted.
+    pub fn keys(&self) -> Option<&Keys> {
+        self.0.config.keys.as_ref().filter(|_| self.0.config.encrypts)
+    }
+
+    /// Applies `remote.log.index.file.cache.total.size.bytes`.
+    pub fn limit_index_cache(&self, bytes: u64) {
+        let configured = self.0.config.limits[Kind::Index as usize].max_bytes;
+        self.0.cache.change_limits(Kind::Index, |limits| limits.max_bytes = Some(bytes.min(configured.unwrap_or(u64::MAX))));
+    }
+
+    /// Applies `remote.log.index.file.cache.ttl.ms`. Kafka's cache is in front of the plug-in's, so
+    /// an index stays as long as either would keep it.
+    pub fn expire_indexes_after(&self, ttl: Option<Duration>) {
+        let configured = self.0.config.limits[Kind::Index as usize].retention;
+        self.0.cache.change_limits(Kind::Index, |limits| limits.retention = ttl.zip(configured).map(|(one, other)| one.max(other)));
+    }
+
+    pub fn stats(&self) -> CacheStats {
+        self.0.cache.stats()
+    }
+
+    /// Deletes those of a segment's objects that exist.
+    pub async fn delete(&self, segment: &SegmentMetadata) -> Result<(), RemoteError> {
+        if self.0.config.deletes {
+            for suffix in self.0.layout.suffixes() {
+                let key = self.key(segment, suffix)?;
+                self.0.bucket.delete(&key).await.map_err(|error| self.failed(&key, &error))?;
+            }
+        }
+        self.0.cache.forget(segment.id);
+        Ok(())
+    }
+
+    fn key(&self, segment: &SegmentMetadata, suffix: &str) -> Result<String, RemoteError> {
+        let (prefix, path) = (&self.0.config.prefix, self.0.layout.path(segment));
+        let usual = format!("{prefix}{path}.{suffix}");
+        let (Layout::Aiven, Some(custom)) = (self.0.layout, &segment.custom_metadata) else { return Ok(usual) };
+        let place = layout::custom_place(custom).map_err(|_| self.damaged(&usual, "its custom metadata is malformed"))?;
+        Ok(format!("{}{}.{suffix}", place.0.as_ref().unwrap_or(prefix), place.1.unwrap_or(path)))
+    }
+
+    /// Returns an object's name for messages.
+    fn name(&self, key: &str) -> String {
+        self.mask(self.0.bucket.url_of(key))
+    }
+
+    fn mask(&self, text: String) -> String {
+        let Config { prefix, masks_prefix, .. } = &self.0.config;
+        if *masks_prefix && !prefix.is_empty() { text.replace(prefix.as_str(), "<prefix>/") } else { text }
+    }
+
+    fn damaged(&self, key: &str, reason: impl fmt::Display) -> RemoteError {
+        RemoteError::Damaged { object: self.name(key), reason: self.mask(reason.to_string()) }
+    }
+
+    fn failed(&self, key: &str, error: &ottla_object_storage::Error) -> RemoteError {
+        match error.kind() {
+            ErrorKind::NotFound => RemoteError::Missing { object: self.name(key) },
+            ErrorKind::Corrupt => self.damaged(key, error.to_string().replace(&self.0.bucket.url_of(key), "it")),
+            _ => RemoteError::Unavailable(self.mask(error.to_string())),
+        }
+    }
+
+    /// Runs a reader's work on a blocking thread, when it is its turn.
+    async fn decode<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, RemoteError> {
+        let turn = Arc::clone(&self.0.decoders).acquire_owned().await;
+        blocking(move || {
+            let _turn = turn;
+            work()
+        })
+        .await
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, RemoteError> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| RemoteError::Unavailable(format!("work on a remote segment has stopped: {error}")))
+}
+
+/// Returns the plug-in's settings in a broker's properties, or all properties if none has their
+/// prefix.
+fn settings_in(properties: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let prefix = properties.get("remote.log.storage.manager.impl.prefix").map_or("rsm.config.", |prefix| prefix.trim());
+    let settings: BTreeMap<String, String> =
+        properties.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))).collect();
+    if settings.is_empty() { properties.clone() } else { settings }
+}

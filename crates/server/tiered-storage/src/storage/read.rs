@@ -1,0 +1,345 @@
+//! Reads batches, timestamps and indexes of a remote segment through the cache.
+
+use std::ops::Range;
+use std::sync::{Arc, PoisonError};
+
+use bytes::Bytes;
+use ottla_object_storage::Buffer;
+use ottla_wire::protocol::batch::{self, BATCH_OVERHEAD, BatchError, BatchHeader, DecompressionLimits};
+
+use super::RemoteStorage;
+use super::download::Opened;
+use crate::batches::{Scan, Walk};
+use crate::cache::{Download, Kind};
+use crate::error::RemoteError;
+use crate::indexes;
+use crate::layout::{LOG, Layout};
+use crate::segment::{AbortedTxn, IndexType, SegmentMetadata};
+
+/// The most that one read returns, unless its first batch is larger.
+const MAX_READ_SIZE: usize = 16 << 20;
+/// The number of readers of one segment that are recognized when they go on.
+const MAX_READ_ENDS: usize = 64;
+/// A reader gets this many bytes ahead for each that it has read in a row, so one that soon stops
+/// wastes few downloads.
+const AHEAD_PER_BYTE: u64 = 2;
+/// A larger piece is copied on a blocking thread, where no other client's request waits for it.
+const MAX_COPIED_AT_ONCE: usize = 64 << 10;
+
+/// Whole batches that have passed all checks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Batches {
+    /// A copy, so that a slow consumer does not keep evicted blocks in memory.
+    pub records: Bytes,
+    /// The base offset of the first batch.
+    pub first_offset: i64,
+    pub next_offset: i64,
+    /// Whether it is time to [prefetch](RemoteStorage::prefetch) the next segment.
+    pub is_near_end: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundRecord {
+    pub timestamp_ms: i64,
+    pub offset: i64,
+    pub leader_epoch: i32,
+}
+
+impl RemoteStorage {
+    /// Returns the batches from `offset` on that begin below `upper_offset` and fit `max_bytes`, or
+    /// `None` if the segment has no batch at or after `offset`.
+    pub async fn read(
+        &self,
+        segment: &SegmentMetadata,
+        offset: i64,
+        upper_offset: i64,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<Option<Batches>, RemoteError> {
+        let mut reader = Reader { storage: self, segment, opened: self.open(segment).await?, block: None, skips_cache: false };
+        let result = reader.read(offset, upper_offset, max_bytes.min(MAX_READ_SIZE), min_one_batch).await;
+        self.distrust(&reader.opened, result)
+    }
+
+    /// As [`RemoteStorage::read`] of at least one batch, but proves that the bucket still has them, which a
+    /// cached copy does not. It is for one who is about to delete another copy.
+    pub async fn read_uncached(
+        &self,
+        segment: &SegmentMetadata,
+        offset: i64,
+        upper_offset: i64,
+        max_bytes: usize,
+    ) -> Result<Option<Batches>, RemoteError> {
+        self.confirm(segment).await?;
+        let mut reader = Reader { storage: self, segment, opened: self.open(segment).await?, block: None, skips_cache: true };
+        reader.read(offset, upper_offset, max_bytes.min(MAX_READ_SIZE), true).await
+    }
+
+    /// Without our CRCs, any cached part of a segment can be the cause of damage in another.
+    fn distrust<T>(&self, opened: &Opened, result: Result<T, RemoteError>) -> Result<T, RemoteError> {
+        if opened.manifest.additions.is_none() && matches!(result, Err(RemoteError::Damaged { .. } | RemoteError::Config(_))) {
+            self.0.cache.forget(opened.manifest.segment.id);
+        }
+        result
+    }
+
+    /// Starts to download the beginning of a segment. A failure shows when the segment is read.
+    pub fn prefetch(&self, segment: &SegmentMetadata) {
+        if self.0.config.read_ahead == 0 {
+            return;
+        }
+        let (storage, segment) = (self.clone(), segment.clone());
+        tokio::spawn(async move {
+            let Ok(opened) = storage.open(&segment).await else { return };
+            note_read(&opened, segment.start_offset, segment.start_offset, storage.0.config.read_ahead);
+            storage.read_ahead(&opened, 0..storage.0.config.read_ahead);
+            let _ = storage.index(&segment, IndexType::Offset).await;
+        });
+    }
+
+    fn read_ahead(&self, opened: &Arc<Opened>, positions: Range<u64>) {
+        for block in opened.manifest.chunks.blocks(positions) {
+            let key = (opened.manifest.segment.id, Kind::Block, block);
+            self.0.cache.prefetch(key, opened.block_cost(block), || self.download_block(opened, block));
+        }
+    }
+
+    /// Returns the first record from `from_offset` on whose timestamp is at least `timestamp_ms`.
+    pub async fn find_by_timestamp(
+        &self,
+        segment: &SegmentMetadata,
+        timestamp_ms: i64,
+        from_offset: i64,
+    ) -> Result<Option<FoundRecord>, RemoteError> {
+        let index = self.index(segment, IndexType::Timestamp).await?;
+        let mut offset =
+            indexes::time_before(&index, segment.start_offset, timestamp_ms).map_or(from_offset, |entry| entry.offset.max(from_offset));
+        while let Some(Batches { records, next_offset, .. }) = self.read(segment, offset, i64::MAX, 256 << 10, true).await? {
+            match self.decode(move || first_at(&records, timestamp_ms, from_offset)).await? {
+                Ok(None) => offset = next_offset,
+                Ok(found) => return Ok(found),
+                Err(error) => return Err(self.damaged(&self.key(segment, LOG)?, error)),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the content of an index file. It is empty for a transaction index that does not exist.
+    pub async fn index(&self, segment: &SegmentMetadata, index: IndexType) -> Result<Bytes, RemoteError> {
+        if index == IndexType::Transaction {
+            return Ok(Bytes::from(indexes::txn_index(&self.txn_index(segment).await?)));
+        }
+        self.cached_index(segment, index, Ok).await
+    }
+
+    /// Returns the leader epochs from the log start to the segment's end.
+    pub async fn leader_epochs(&self, segment: &SegmentMetadata) -> Result<Vec<(i32, i64)>, RemoteError> {
+        let key = self.index_key(segment, IndexType::LeaderEpoch)?;
+        indexes::leader_epochs(&self.index(segment, IndexType::LeaderEpoch).await?).map_err(|reason| self.damaged(&key, reason))
+    }
+
+    /// Returns the aborted transactions whose markers are in the segment.
+    pub async fn txn_index(&self, segment: &SegmentMetadata) -> Result<Arc<[AbortedTxn]>, RemoteError> {
+        if segment.txn_index_empty {
+            return Ok(Arc::default());
+        }
+        self.cached_index::<Arc<[AbortedTxn]>>(segment, IndexType::Transaction, |bytes| indexes::aborted_txns(&bytes).map(Arc::from)).await
+    }
+
+    /// Returns all aborted transactions that overlap the segment, or `None` if its manifest does not
+    /// have them. The caller must then search the transaction indexes of later segments.
+    pub async fn aborted_txns(&self, segment: &SegmentMetadata) -> Result<Option<Arc<[AbortedTxn]>>, RemoteError> {
+        let opened = self.open(segment).await?;
+        let Some(ours) = &opened.manifest.additions else { return Ok(None) };
+        let indexed = if ours.omits_txn_index { self.txn_index(segment).await? } else { Arc::default() };
+        Ok(Some(if ours.aborted.is_empty() { indexed } else { indexed.iter().chain(&ours.aborted).copied().collect() }))
+    }
+
+    async fn cached_index<T: Clone + Send + Sync + 'static>(
+        &self,
+        segment: &SegmentMetadata,
+        index: IndexType,
+        parse: fn(Bytes) -> Result<T, String>,
+    ) -> Result<T, RemoteError> {
+        let opened = self.open(segment).await?;
+        let size = u64::from(opened.manifest.index_sizes[index as usize]);
+        let (storage, owned, shared) = (self.clone(), segment.clone(), Arc::clone(&opened));
+        let download: Download<T> = Box::pin(async move {
+            let is_optional = index == IndexType::Transaction && storage.0.layout == Layout::LocalTieredStorage;
+            let bytes = match storage.download_index(&owned, &shared, index).await {
+                // Brokers before 4.0 did not note whether the file exists, so the batches must show
+                // it.
+                Err(RemoteError::Missing { .. }) if is_optional => {
+                    storage.scan(&shared, Scan::new(&owned, Bytes::new(), Bytes::new(), Vec::new())).await?;
+                    Bytes::new()
+                }
+                result => result?,
+            };
+            let (key, weight) = (storage.index_key(&owned, index)?, size.max(bytes.len() as u64));
+            Ok((storage.decode(move || parse(bytes)).await?.map_err(|reason| storage.damaged(&key, reason))?, weight))
+        });
+        let result = self.0.cache.get((segment.id, Kind::Index, index as u64), 2 * size, download).await;
+        self.distrust(&opened, result).map(Arc::unwrap_or_clone)
+    }
+}
+
+/// Notes where a read has ended. Returns the bytes that were read in a row, if it began where another
+/// had ended.
+fn note_read(opened: &Opened, offset: i64, next_offset: i64, bytes: u64) -> Option<u64> {
+    let mut ends = opened.read_ends.lock().unwrap_or_else(PoisonError::into_inner);
+    let earlier = ends.iter().position(|(end, _)| *end == offset).and_then(|at| ends.remove(at));
+    let in_a_row = earlier.map(|(_, before)| before + bytes);
+    ends.truncate(MAX_READ_ENDS - 1);
+    ends.push_front((next_offset, in_a_row.unwrap_or(bytes)));
+    in_a_row
+}
+
+fn first_at(records: &[u8], timestamp_ms: i64, from_offset: i64) -> Result<Option<FoundRecord>, BatchError> {
+    for batch in batch::Batches::new(records) {
+        let batch = batch?;
+        if batch.header().max_timestamp < timestamp_ms {
+            continue;
+        }
+        for record in batch.summaries(DecompressionLimits::default()) {
+            let (record, leader_epoch) = (record?, batch.header().partition_leader_epoch);
+            if record.timestamp >= timestamp_ms && record.offset >= from_offset {
+                return Ok(Some(FoundRecord { timestamp_ms: record.timestamp, offset: record.offset, leader_epoch }));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// One read of a segment.
+struct Reader<'a> {
+    storage: &'a RemoteStorage,
+    segment: &'a SegmentMetadata,
+    opened: Arc<Opened>,
+    /// The block that was used last, with its number.
+    block: Option<(u64, Arc<Bytes>)>,
+    skips_cache: bool,
+}
+
+impl Reader<'_> {
+    async fn read(
+        &mut self,
+        offset: i64,
+        upper_offset: i64,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<Option<Batches>, RemoteError> {
+        let Some((start, first)) = self.seek(offset, max_bytes).await? else { return Ok(None) };
+        let max_bytes = if min_one_batch { max_bytes.max(first.size_bytes()) } else { max_bytes };
+        if first.size_bytes() > max_bytes || first.base_offset >= upper_offset {
+            // A damaged header that stayed in the cache would keep every later answer empty too.
+            if self.opened.manifest.additions.is_none() {
+                self.batches(start, first.size_bytes(), i64::MAX).await?;
+            }
+            return Ok(Some(Batches { records: Bytes::new(), first_offset: first.base_offset, next_offset: offset, is_near_end: false }));
+        }
+        let (records, end) = self.batches(start, max_bytes, upper_offset).await?;
+        if self.skips_cache {
+            return Ok(Some(Batches { records, first_offset: first.base_offset, next_offset: end.next_offset, is_near_end: false }));
+        }
+        let in_a_row = note_read(&self.opened, offset, end.next_offset, records.len() as u64).unwrap_or(0);
+        let ahead = end.position..end.position + self.storage.0.config.read_ahead.min(AHEAD_PER_BYTE * in_a_row);
+        let is_near_end = ahead.end >= self.segment.size_bytes;
+        self.storage.read_ahead(&self.opened, ahead);
+        Ok(Some(Batches { records, first_offset: first.base_offset, next_offset: end.next_offset, is_near_end }))
+    }
+
+    /// Finds the first batch that ends at or after `offset`, and asks for `max_bytes` from there on.
+    async fn seek(&mut self, offset: i64, max_bytes: usize) -> Result<Option<(Walk, BatchHeader)>, RemoteError> {
+        let (storage, segment) = (self.storage, self.segment);
+        if offset > segment.end_offset {
+            return Ok(None);
+        }
+        // The search begins at an earlier batch, which shows if the wanted one's offset is too low.
+        let index = if offset > segment.start_offset { storage.index(segment, IndexType::Offset).await? } else { Bytes::new() };
+        let entry = indexes::position_before(&index, segment.start_offset, offset);
+        let mut walk = Walk::new(segment, entry.map_or(0, |entry| entry.position as u64));
+        // The batch begins at the next entry at the latest, so all blocks can come at the same time.
+        let latest = indexes::position_from(&index, segment.start_offset, offset).map_or(0, |entry| entry.position as u64);
+        let latest = latest.clamp(walk.position, walk.position + self.opened.manifest.chunks.block_size());
+        self.ask_for_later_blocks(walk.position..latest + (max_bytes + BATCH_OVERHEAD) as u64);
+        drop(index);
+        if let Some(entry) = entry
+            && (walk.is_at_end() || self.header(walk).await?.base_offset > entry.offset)
+        {
+            return Err(storage.damaged(&self.opened.log_key, walk.flaw("the batch and the offset index contradict each other")));
+        }
+        let (mut skipped, mut found) = (None, None);
+        while !walk.is_at_end() {
+            let header = self.header(walk).await?;
+            if header.last_offset() >= offset {
+                found = Some((walk, header));
+                break;
+            }
+            skipped = Some((walk, header.size_bytes()));
+            walk.pass(&header);
+        }
+        // Compaction leaves gaps, but so does a flipped bit in the header of the batch before.
+        if let Some((place, size)) = skipped
+            && found.is_none_or(|(_, header)| header.base_offset > offset)
+        {
+            self.batches(place, size, i64::MAX).await?;
+        }
+        Ok(found)
+    }
+
+    /// Starts the downloads for these positions, except the first one, for which the caller waits.
+    fn ask_for_later_blocks(&self, positions: Range<u64>) {
+        let second_block = (positions.start + 1).next_multiple_of(self.opened.manifest.chunks.block_size());
+        if !self.skips_cache {
+            self.storage.read_ahead(&self.opened, second_block..positions.end);
+        }
+    }
+
+    async fn header(&mut self, walk: Walk) -> Result<BatchHeader, RemoteError> {
+        let bytes = self.copy(walk.position..walk.position + BATCH_OVERHEAD as u64).await?;
+        walk.header(&bytes).map_err(|flaw| self.storage.damaged(&self.opened.log_key, flaw))
+    }
+
+    /// Returns checked batches, and the place after them.
+    async fn batches(&mut self, start: Walk, max_bytes: usize, upper_offset: i64) -> Result<(Bytes, Walk), RemoteError> {
+        let storage = self.storage;
+        let _turn = if max_bytes > MAX_READ_SIZE { Some(storage.0.large_batch.lock().await) } else { None };
+        let positions = start.position..start.position + (max_bytes + BATCH_OVERHEAD) as u64;
+        self.ask_for_later_blocks(positions.clone());
+        let mut bytes = self.copy(positions).await?;
+        self.block = None;
+        let check = move || {
+            start.pass_all(&bytes, max_bytes, upper_offset).map(|end| {
+                bytes.truncate((end.position - start.position) as usize);
+                (bytes.freeze(), end)
+            })
+        };
+        storage.decode(check).await?.map_err(|flaw| storage.damaged(&self.opened.log_key, flaw))
+    }
+
+    /// Returns the bytes at these positions, or fewer at the segment's end.
+    async fn copy(&mut self, positions: Range<u64>) -> Result<Buffer, RemoteError> {
+        let index = &self.opened.manifest.chunks;
+        let mut bytes = Buffer::with_capacity(positions.end.min(index.file_size).saturating_sub(positions.start) as usize);
+        for number in index.blocks(positions.clone()) {
+            let block = match self.block.take().filter(|(held, _)| *held == number) {
+                Some((_, block)) => block,
+                None if self.skips_cache => Arc::new(self.storage.download_block(&self.opened, number).await?.0),
+                None => {
+                    let download = self.storage.download_block(&self.opened, number);
+                    self.storage.0.cache.get((self.segment.id, Kind::Block, number), self.opened.block_cost(number), download).await?
+                }
+            };
+            let within = |position: u64| position.saturating_sub(number * index.block_size()).min(block.len() as u64) as usize;
+            let piece = block.slice(within(positions.start)..within(positions.end));
+            let is_small = piece.len() <= MAX_COPIED_AT_ONCE;
+            let append = move || {
+                bytes.extend_from_slice(&piece);
+                bytes
+            };
+            bytes = if is_small { append() } else { self.storage.decode(append).await? };
+            self.block = Some((number, block));
+        }
+        Ok(bytes)
+    }
+}

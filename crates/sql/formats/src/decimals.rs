@@ -1,0 +1,44 @@
+//! Fits a decimal to a column, at a cost that its exponent cannot raise.
+
+pub(crate) use ottla_java::decimal::text;
+use ottla_java::decimal::{self, BigDecimal};
+
+/// Returns the number with the column's scale, unless that would round it or it is too large.
+pub fn fit(number: BigDecimal, precision: u32, scale: u32) -> Result<BigDecimal, String> {
+    let own = number.fractional_digit_count();
+    let whole = precision.saturating_sub(scale);
+    let shown = || if own.unsigned_abs() <= 100 { decimal::plain_text(&number) } else { text(&number) };
+    if decimal::whole_digits(&number) > i64::from(whole) {
+        return Err(format!(
+            "Numeric field overflow: A field with precision {precision} and scale {scale} must round to an absolute value less than \
+             10^{whole}. Got {}",
+            shown()
+        ));
+    }
+    if own == i64::from(scale) {
+        return Ok(number);
+    }
+    decimal::set_scale(&number, scale.into()).ok_or_else(|| {
+        let digits = number.digits();
+        format!("Cannot fit decimal '{}' into DECIMAL({precision}, {scale}) without rounding. (Requires {digits},{own})", shown())
+    })
+}
+
+pub(crate) fn parse(text: &str) -> Result<BigDecimal, String> {
+    decimal::parse(text).ok_or_else(|| format!("Not a decimal of at most 1000 digits and a scale within 16383: {text}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_column_takes_what_java_scales_without_rounding() {
+        for line in include_str!("../../../../tests/golden/decimals/cases.jsonl").lines() {
+            let java = ottla_data::json::read_plain(line.as_bytes()).unwrap();
+            let column = |name| java.get(name).and_then(ottla_data::Value::as_str);
+            let fitted = parse(column("input").unwrap()).and_then(|number| fit(number, 400, 2));
+            assert_eq!(fitted.ok().as_ref().map(text).as_deref(), column("exact"), "{line}");
+        }
+    }
+}

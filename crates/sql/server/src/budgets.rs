@@ -1,0 +1,152 @@
+//! What the queries of a server may take, and the keys that say so.
+
+use std::num::NonZero;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_resource_limits::{files_for_jobs, memory_limit};
+use ottla_service::rest_config::keys::Keys;
+use ottla_service::shares::{Holder, Share, Shares};
+use ottla_sql_functions::{Budget, Charge, LARGE_ROWS_BYTES, OverBudget, ROW_BYTES, ROW_TIMEOUT};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::refusal::{BAD_STATEMENT, Refusal, TOO_MANY_REQUESTS};
+
+pub(crate) const QUERY_BYTES: &str = "ksql.query.memory.max.bytes";
+const PULL_TIMEOUT: &str = "ksql.query.pull.timeout.ms";
+const OPEN_FILES: &str = "ksql.max.open.files";
+
+/// The default of the largest row. With little memory it is a 64th of that.
+const USUAL_ROW_BYTES: usize = 64 << 20;
+/// The other defaults have room for so many of the largest rows.
+const ROWS: usize = 4;
+/// So many costly queries may compute at once, if there are fewer processors.
+const LEAST_TURNS: usize = 8;
+
+pub(crate) struct Budgets {
+    /// For the rows of push and pull queries.
+    pub(crate) of_clients: Arc<Budget>,
+    /// For those of persistent queries.
+    pub(crate) of_stored: Arc<Budget>,
+    pub(crate) query_bytes: usize,
+    pub(crate) pull_timeout: Duration,
+    /// A function makes its value before the row's meter sees it. These two bound how many do so at
+    /// once: in pull queries, and in the other queries that have left the threads of the pool.
+    pub(crate) pull_turns: Semaphore,
+    pub(crate) aside_turns: Semaphore,
+    open_files: u32,
+    free_files: Arc<Semaphore>,
+    /// Each client's part of the open files, and of the large rows that wait for their readers.
+    client_files: Arc<Shares>,
+    waiting_rows: Arc<Shares>,
+}
+
+/// What one query keeps open on this server, at most.
+pub(crate) struct Demand {
+    /// Each has a connection to each broker.
+    pub(crate) clients: usize,
+    pub(crate) brokers: usize,
+    /// Each may have a file.
+    pub(crate) stateful_tasks: usize,
+}
+
+impl Demand {
+    fn files(&self) -> usize {
+        const LOCK_AND_SPARE: usize = 2;
+        self.clients * self.brokers.max(1) + self.stateful_tasks + LOCK_AND_SPARE
+    }
+}
+
+/// The part of the open files that one query has. Dropping it gives them back.
+#[derive(Default)]
+pub(crate) struct Files(Vec<OwnedSemaphorePermit>, Option<Share>);
+
+impl Budgets {
+    pub(crate) fn read(keys: &mut Keys) -> anyhow::Result<Budgets> {
+        let usual_row_bytes = USUAL_ROW_BYTES.min(memory_limit() / 64);
+        let row_bytes = keys.number(ROW_BYTES)?.unwrap_or(usual_row_bytes);
+        let usual_bytes = row_bytes.max(usual_row_bytes).saturating_mul(ROWS);
+        let (large_rows_bytes, row_time) = (keys.number(LARGE_ROWS_BYTES)?.unwrap_or(usual_bytes), keys.millis(ROW_TIMEOUT, 30_000)?);
+        let [of_clients, of_stored] = [(); 2].map(|()| Arc::new(Budget::new(row_bytes, large_rows_bytes, row_time)));
+        let open_files = keys.number(OPEN_FILES)?.unwrap_or_else(|| u32::try_from(files_for_jobs()).unwrap_or(u32::MAX));
+        let turns = std::thread::available_parallelism().map_or(1, NonZero::get).max(LEAST_TURNS);
+        Ok(Budgets {
+            of_clients,
+            of_stored,
+            query_bytes: keys.number(QUERY_BYTES)?.unwrap_or(usual_bytes),
+            pull_timeout: keys.millis(PULL_TIMEOUT, 60_000)?,
+            pull_turns: Semaphore::new(turns),
+            aside_turns: Semaphore::new(turns),
+            open_files,
+            free_files: Arc::new(Semaphore::new(open_files as usize)),
+            client_files: Shares::new(open_files as usize),
+            waiting_rows: Shares::new(large_rows_bytes),
+        })
+    }
+
+    /// Adds to `files` what they lack for the demand.
+    pub(crate) fn take_files(&self, files: &mut Files, demand: &Demand) -> Result<(), Refusal> {
+        let more = demand.files().saturating_sub(files.0.iter().map(OwnedSemaphorePermit::num_permits).sum());
+        if more == 0 {
+            return Ok(());
+        }
+        let taken = u32::try_from(more).ok().and_then(|more| Arc::clone(&self.free_files).try_acquire_many_owned(more).ok());
+        files.0.push(taken.ok_or_else(|| {
+            let (needed, free, all) = (demand.files(), self.free_files.available_permits(), self.open_files);
+            let cause = format!("The query needs up to {needed} open files, and only {free} of {all} are free");
+            Refusal::new(TOO_MANY_REQUESTS, format!("{cause}. End a query, or raise the limit of open files, which {OPEN_FILES} follows."))
+        })?);
+        Ok(())
+    }
+
+    /// Returns the files for a query that ends with its client.
+    pub(crate) fn files_of_client(&self, client: &Holder, demand: &Demand) -> Result<Files, Refusal> {
+        let mut files = Files::default();
+        self.take_files(&mut files, demand)?;
+        files.1 = Some(self.client_files.take(client, demand.files()).ok_or_else(|| {
+            let cause = format!("Your queries would need more than the {} open files of one client", self.client_files.for_one());
+            Refusal::new(TOO_MANY_REQUESTS, format!("{cause}. End a query, or raise the limit of open files, which {OPEN_FILES} follows."))
+        })?);
+        Ok(files)
+    }
+
+    /// Counts a large row for as long as it waits for its client.
+    pub(crate) fn waiting_row(&self, client: &Holder, bytes: usize) -> Result<(Charge, Share), Refusal> {
+        let charge = self.of_clients.charge(bytes).map_err(|over| self.refusal(&over))?;
+        let share = self.waiting_rows.take(client, bytes).ok_or_else(|| {
+            let cause = format!("The large rows that wait for you take more than {} bytes", self.waiting_rows.for_one());
+            Refusal::new(TOO_MANY_REQUESTS, format!("{cause}. Read your other queries, or raise {LARGE_ROWS_BYTES}."))
+        })?;
+        Ok((charge, share))
+    }
+
+    pub(crate) fn refusal(&self, over: &OverBudget) -> Refusal {
+        match over {
+            OverBudget::LargeRows(_) => Refusal::new(TOO_MANY_REQUESTS, over),
+            OverBudget::Row(_) | OverBudget::RowTime(_) => Refusal::new(BAD_STATEMENT, over),
+            OverBudget::Deadline => {
+                let ms = self.pull_timeout.as_millis();
+                Refusal::new(BAD_STATEMENT, format!("The pull query takes more than {ms} ms. Ask for less, or raise {PULL_TIMEOUT}."))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_client_leaves_files_and_memory_to_the_others() {
+        let given = [(OPEN_FILES, "12"), (LARGE_ROWS_BYTES, "400")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let budgets = Budgets::read(&mut Keys(given.into())).unwrap();
+        let [greedy, other] = ["greedy", "other"].map(|name| Holder::User(name.into()));
+        let demand = Demand { clients: 1, brokers: 1, stateful_tasks: 0 };
+        let take = |client| (budgets.files_of_client(client, &demand), budgets.waiting_row(client, 100));
+        let held = [&greedy; 3].map(take);
+        assert!(held.iter().all(|taken| matches!(taken, (Ok(_), Ok(_)))));
+        let (Err(files), Err(rows)) = take(&greedy) else { panic!("one client has got everything") };
+        assert!(files.message.contains(OPEN_FILES) && rows.message.contains(LARGE_ROWS_BYTES));
+        assert!(matches!(take(&other), (Ok(_), Ok(_))));
+    }
+}

@@ -1,0 +1,289 @@
+//! The command topic, in which the servers of a service keep their statements.
+//!
+//! Invariant: a server writes only after it has read all records, so it never adds to a topic that
+//! it does not understand.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail};
+use ottla_resource_limits::aside;
+use ottla_client::admin::NewTopic;
+use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition};
+use ottla_client::{ErrorCode, Producer, ProducerRecord};
+use ottla_sql::Engine;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{BatchHeader, Record};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::{error, info, warn};
+
+use crate::config::Config;
+use crate::kafka::Kafka;
+use crate::ledger::{Action, Entry, FORMAT, Fate, Ledger};
+use crate::refusal::{BAD_STATEMENT, BEHIND, Refusal, Result, SERVER_ERROR};
+
+/// How long a fetch waits for new records.
+const POLL: Duration = Duration::from_secs(5);
+const RETRY: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Default)]
+pub(crate) struct Progress {
+    /// Of the next record.
+    pub(crate) offset: i64,
+    /// Why the last fetch has failed.
+    pub(crate) trouble: Option<String>,
+    /// Whether the reader has stopped for good, because of `trouble`.
+    pub(crate) is_broken: bool,
+}
+
+pub(crate) struct Commands {
+    topic: CompactedTopic,
+    producer: Producer,
+    timeout: Duration,
+    ledger: Mutex<Ledger>,
+    pub(crate) progress: watch::Sender<Progress>,
+    /// Makes this server's writers take turns, so that only other servers can make one lose.
+    pub(crate) writing: tokio::sync::Mutex<()>,
+}
+
+impl Commands {
+    /// Finds or creates the topic, and reads it to its end.
+    pub(crate) async fn load(kafka: &Kafka, config: &Config, engine: Engine) -> anyhow::Result<(Commands, ReadPosition)> {
+        let name = config.command_topic();
+        let cannot_open = || format!("cannot open the command topic {name}");
+        // This look comes first: a query exists only after its statement, so another server that
+        // starts now cannot mislead it.
+        let leftover = leftover(kafka, config).await.with_context(cannot_open)?;
+        let was_deleted = |leftover| {
+            let prefix = config.query_prefix();
+            anyhow!(
+                "the command topic {name} is gone or empty, but {leftover} is left of its queries, and new ones would inherit that state; \
+                 restore the topic, choose another ksql.service.id, or delete the groups and topics that begin with {prefix}"
+            )
+        };
+        if kafka.describe(&name).await.with_context(cannot_open)?.is_none() {
+            if let Some(leftover) = leftover {
+                return Err(was_deleted(leftover));
+            }
+            create(kafka, config).await.with_context(cannot_open)?;
+        }
+        let topic =
+            CompactedTopic::open(kafka.cluster(), NewTopic { name: name.clone(), ..Default::default() }).await.with_context(cannot_open)?;
+        if topic.partitions != 1 {
+            bail!("the command topic {name} has {} partitions, and must have one; choose another ksql.service.id", topic.partitions);
+        }
+        let (producer, ledger) = (kafka.producer(config.command_timeout)?, Mutex::new(Ledger::new(engine)));
+        let commands = Commands {
+            topic,
+            producer,
+            timeout: config.command_timeout,
+            ledger,
+            progress: Default::default(),
+            writing: Default::default(),
+        };
+        let mut position = ReadPosition::default();
+        let mut attempts = kafka.cluster().attempts("reading");
+        while !position.is_at_end() {
+            match commands.read(&mut position, Duration::ZERO).await {
+                Ok(()) => attempts = kafka.cluster().attempts("reading"),
+                Err(ReadError::Unavailable(error)) => attempts.pause(error).await.with_context(cannot_open)?,
+                Err(broken) => bail!("the command topic {name} {broken}"),
+            }
+        }
+        if position.start() > 0 {
+            bail!(
+                "the command topic {name} has lost the statements before offset {}; restore it, or choose another ksql.service.id",
+                position.start()
+            );
+        }
+        if commands.ledger().is_terminated {
+            bail!("this service was terminated; to begin anew, delete the topic {name}");
+        }
+        if let Some(leftover) = leftover.filter(|_| position.offset() == 0) {
+            return Err(was_deleted(leftover));
+        }
+        check_retention(kafka, &name).await?;
+        commands.progress.send_modify(|progress| progress.offset = position.offset());
+        Ok((commands, position))
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.topic.partition.topic
+    }
+
+    pub(crate) fn topic_id(&self) -> Uuid {
+        self.topic.id
+    }
+
+    pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn read(&self, position: &mut ReadPosition, wait: Duration) -> std::result::Result<(), ReadError> {
+        let (mut taken, strays) = (Ok(()), self.ledger().strays);
+        let mut take = |_: &BatchHeader, records: &[Record]| {
+            if taken.is_ok() {
+                let take = |record: &Record| self.ledger().take(record.offset, record.value.as_deref().unwrap_or_default());
+                taken = aside(|| records.iter().try_for_each(take));
+            }
+        };
+        self.topic.read(position, wait, &mut take).await?;
+        if let count @ 1.. = self.ledger().strays - strays {
+            warn!(
+                "Passed over {count} records of the command topic {} that are no statements; only servers should write to it",
+                self.name()
+            );
+        }
+        taken.map_err(ReadError::Broken)
+    }
+
+    /// Takes new records as they come, and calls `changed` before a writer hears of them. Returns
+    /// if the topic is of no more use.
+    pub(crate) async fn follow(&self, mut position: ReadPosition, changed: impl Fn(&Ledger)) {
+        let (name, mut failures) = (self.name(), 0_u32);
+        loop {
+            let counted = self.ledger().counted;
+            let read = self.read(&mut position, if failures == 0 { POLL } else { Duration::ZERO }).await;
+            if self.ledger().counted != counted {
+                changed(&self.ledger());
+            }
+            let (trouble, is_broken) = match read {
+                Ok(()) if position.start() > 0 => (Some(format!("The command topic {name} has lost its first statements")), true),
+                Ok(()) => (None, false),
+                Err(ReadError::Unavailable(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
+                    (Some(format!("The command topic {name} does not exist any more")), false)
+                }
+                Err(ReadError::Unavailable(error)) => (Some(format!("Cannot read the command topic {name}: {error}")), false),
+                Err(broken) => (Some(format!("The command topic {name} {broken}")), true),
+            };
+            match &trouble {
+                Some(trouble) if is_broken => error!("{trouble}. Queries go on, but this server takes no more changes"),
+                // The first failure is often only a change of the partition's leader.
+                Some(trouble) if failures == 2 && !self.ledger().is_terminated => warn!("{trouble}"),
+                None if failures > 2 => info!("Reading the command topic {name} again"),
+                _ => {}
+            }
+            failures = if trouble.is_some() { failures.saturating_add(1) } else { 0 };
+            self.progress.send_replace(Progress { offset: position.offset(), trouble, is_broken });
+            if is_broken {
+                return;
+            }
+            if failures > 0 {
+                sleep(RETRY).await;
+            }
+        }
+    }
+
+    /// Waits until the reader has passed the record at `offset`.
+    pub(crate) async fn await_offset(&self, offset: i64) -> Result<()> {
+        let mut progress = self.progress.subscribe();
+        let _ = timeout(self.timeout, progress.wait_for(|progress| progress.offset > offset || progress.is_broken)).await;
+        match &*self.progress.borrow() {
+            Progress { trouble: Some(trouble), is_broken: true, .. } => Err(degraded(trouble)),
+            Progress { offset: next, .. } if *next > offset => Ok(()),
+            _ => Err(Refusal::new(
+                BEHIND,
+                format!("Timed out while waiting for a previous command to execute. command sequence number: {offset}"),
+            )),
+        }
+    }
+
+    /// Waits until this server knows all that any server had written when it was called.
+    pub(crate) async fn catch_up(&self) -> Result<()> {
+        let mut attempts = self.producer.cluster().attempts("reading");
+        loop {
+            let offset = self.progress.borrow().offset;
+            match self.topic.end(offset).await {
+                Ok(end) => return self.await_offset(end - 1).await,
+                Err(ReadError::Unavailable(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
+                    return Err(degraded(&format!("The command topic {} does not exist any more", self.name())));
+                }
+                Err(ReadError::Unavailable(error)) => {
+                    attempts.pause(error).await.map_err(|error| Refusal::new(BEHIND, format!("Cannot read the command topic: {error}")))?;
+                }
+                Err(broken) => return Err(degraded(&format!("The command topic {} {broken}", self.name()))),
+            }
+        }
+    }
+
+    /// Writes an entry that was planned when `follows` entries counted.
+    ///
+    /// After the error [`BEHIND`] the entry may still count; after any other it does not.
+    pub(crate) async fn write(&self, key: &str, follows: u64, action: Action) -> Result<Fate> {
+        let token = Uuid::random(&mut Random::from_entropy()).to_string();
+        let value = serde_json::to_vec(&Entry { ottla: FORMAT, follows, token: token.clone(), action });
+        let (key, value) = (serde_json::Value::from(key).to_string(), value.map_err(|error| Refusal::new(SERVER_ERROR, error))?);
+        let record =
+            ProducerRecord { topic: self.name(), partition: Some(0), key: Some(key.as_bytes()), value: Some(&value), ..Default::default() };
+        let too_large = |error| Refusal::new(BAD_STATEMENT, format!("The statement is too large for the command topic: {error}"));
+        self.producer.check_size(&record).map_err(too_large)?;
+        let unwritten = |error| Refusal::new(SERVER_ERROR, format!("Could not write the statement into the command topic: {error}"));
+        let read = match self.producer.send(record).await.map_err(unwritten)?.wait().await {
+            Ok(written) => self.await_offset(written.offset.unwrap_or(0)).await,
+            Err(error) if error.is(ErrorCode::MessageTooLarge) => return Err(too_large(error)),
+            Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) => return Err(unwritten(error)),
+            Err(error) => self.catch_up().await.and(Err(unwritten(error))),
+        };
+        self.ledger().fate(&token).ok_or_else(|| {
+            let cause =
+                read.err().map_or_else(|| "The statement did not come back from the command topic".to_owned(), |error| error.message);
+            Refusal::new(
+                BEHIND,
+                format!("{}. The statement may still take effect: look before you send it again.", cause.trim_end_matches('.')),
+            )
+        })
+    }
+}
+
+fn degraded(trouble: &str) -> Refusal {
+    Refusal::new(SERVER_ERROR, format!("{trouble}. The server is DEGRADED: its queries go on, but it takes no changes."))
+}
+
+/// A group or an internal topic of this service's queries, if there is one.
+async fn leftover(kafka: &Kafka, config: &Config) -> anyhow::Result<Option<String>> {
+    let prefix = config.query_prefix();
+    let groups = kafka.groups().await?.into_iter().map(|group| ("group", group));
+    let topics = kafka.admin.list_topics().await?.into_iter().map(|topic| ("topic", topic.name));
+    Ok(groups.chain(topics).find(|(_, name)| name.starts_with(&prefix)).map(|(kind, name)| format!("the {kind} {name}")))
+}
+
+async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
+    let replicas = config.command_replicas.min(i16::try_from(kafka.cluster().metadata().brokers.len().max(1)).unwrap_or(i16::MAX));
+    let mut configs = config.command_configs.clone();
+    let for_ever =
+        [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1"), ("unclean.leader.election.enable", "false")];
+    // A single replica syncs every write, because no other one would have it after a power cut.
+    configs.extend(
+        for_ever
+            .into_iter()
+            .chain((replicas == 1).then_some(("flush.messages", "1")))
+            .map(|(key, value)| (key.to_owned(), value.to_owned())),
+    );
+    let topic = NewTopic {
+        name: config.command_topic(),
+        num_partitions: Some(1),
+        replication_factor: Some(replicas),
+        configs,
+        ..Default::default()
+    };
+    match kafka.create(topic).await {
+        Err(error) if !error.is(ErrorCode::TopicAlreadyExists) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a topic that somebody else has made, and that would lose statements.
+async fn check_retention(kafka: &Kafka, name: &str) -> anyhow::Result<()> {
+    let resources = [ottla_client::admin::ConfigResource::topic(name)];
+    let entries: Vec<_> = kafka.admin.describe_configs(&resources, None, false, false).await.into_values().flatten().flatten().collect();
+    for (key, needed) in [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")] {
+        if let Some(value) =
+            entries.iter().find(|entry| entry.name == key).and_then(|entry| entry.value.as_ref()).filter(|value| *value != needed)
+        {
+            bail!("the command topic {name} has {key}={value}, and would lose statements; set {key}={needed} with kafka-configs");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,144 @@
+//! The rows that other servers send for a pull query. Short answers are read whole before the first
+//! row goes out, so that a failure is still a status. The rest of a long one is passed on as it
+//! comes.
+
+use std::collections::VecDeque;
+use std::fmt::Display;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::body::{Body, Incoming};
+use ottla_resource_limits::aside;
+use ottla_sql_language::Row;
+use serde_json::value::RawValue;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+use crate::json::read_row;
+use crate::plans::Pull;
+use crate::refusal::{Refusal, Result, SERVER_ERROR, unavailable};
+
+/// Reading so many bytes of rows does not hold up other requests.
+const QUICK_BYTES: usize = 64 << 10;
+/// So much of each answer is read before the first row goes out.
+const FIRST_BYTES: usize = 1 << 20;
+/// The longest line that a server takes from another.
+const MAX_LINE_BYTES: usize = 64 << 20;
+
+/// The answer of one server: a line with the columns, and then a line for each row. An error can
+/// stand in the place of any.
+pub(crate) struct Peer {
+    /// The server and its partitions, as errors name them.
+    name: String,
+    pull: Arc<Pull>,
+    /// `None` after its end.
+    body: Option<Incoming>,
+    /// How long the server may stay silent.
+    patience: Duration,
+    received: Vec<u8>,
+    /// How many of the received bytes are whole lines.
+    whole_bytes: usize,
+    has_columns: bool,
+}
+
+impl Peer {
+    pub(crate) fn new(name: String, pull: Arc<Pull>, body: Incoming, patience: Duration) -> Peer {
+        Peer { name, pull, body: Some(body), patience, received: Vec::new(), whole_bytes: 0, has_columns: false }
+    }
+
+    /// Returns the first rows, or all of a short answer.
+    pub(crate) async fn first_rows(&mut self) -> Result<Vec<Row>> {
+        while self.body.is_some() && self.whole_bytes < FIRST_BYTES {
+            self.receive().await?;
+        }
+        if self.whole_bytes > QUICK_BYTES { aside(|| self.take_rows()) } else { self.take_rows() }
+    }
+
+    fn failure(&self, cause: impl Display) -> Refusal {
+        unavailable(format_args!("{}: {cause}", self.name))
+    }
+
+    /// Waits for the next piece of the answer, or for its end.
+    async fn receive(&mut self) -> Result<()> {
+        let Some(body) = &mut self.body else { return Ok(()) };
+        let next = timeout(self.patience, poll_fn(|context| Pin::new(&mut *body).poll_frame(context))).await;
+        let next = next.map_err(|_| self.failure(format_args!("no rows within {} ms", self.patience.as_millis())))?;
+        let Some(frame) = next else {
+            (self.body, self.whole_bytes) = (None, self.received.len());
+            return Ok(());
+        };
+        let frame = frame.map_err(|_| self.failure("the connection ended in the middle of the response"))?;
+        let piece = frame.into_data().unwrap_or_default();
+        if let Some(last_break) = piece.iter().rposition(|byte| *byte == b'\n') {
+            self.whole_bytes = self.received.len() + last_break + 1;
+        }
+        self.received.extend_from_slice(&piece);
+        if self.received.len() - self.whole_bytes > MAX_LINE_BYTES {
+            let message = format!("A row of {} has more than {} MiB. Select less.", self.name, MAX_LINE_BYTES >> 20);
+            return Err(Refusal::new(SERVER_ERROR, message));
+        }
+        Ok(())
+    }
+
+    /// Reads the whole lines that have been received.
+    fn take_rows(&mut self) -> Result<Vec<Row>> {
+        let whole: Vec<u8> = self.received.drain(..std::mem::take(&mut self.whole_bytes)).collect();
+        let mut lines = whole.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+        let columns = &self.pull.query.schema.columns;
+        if !self.has_columns {
+            let head = lines.next().unwrap_or_default();
+            let names = columns.iter().map(|column| &*column.name).collect::<serde_json::Value>();
+            if !serde_json::from_slice(head).is_ok_and(|head: serde_json::Value| head["columnNames"] == names) {
+                return Err(self.failure(complaint(head)));
+            }
+            self.has_columns = true;
+        }
+        let row = |line| read_row(&serde_json::from_slice::<Vec<&RawValue>>(line).ok()?, columns);
+        lines.map(|line| row(line).ok_or_else(|| self.failure(complaint(line)))).collect()
+    }
+}
+
+/// What a line says that is not the expected one.
+fn complaint(line: &[u8]) -> String {
+    let error: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
+    let message = error["message"].as_str().unwrap_or("its answer does not have the columns of this query");
+    let cause = message.trim_start_matches("Unable to execute pull query: ").split(". Try again").next().unwrap_or_default();
+    cause.trim_end_matches('.').to_owned()
+}
+
+/// The rows of all other servers.
+#[derive(Default)]
+pub(crate) struct Forwarded {
+    rows: VecDeque<Row>,
+    /// The servers that have more take turns, so that none waits long for its reader.
+    unfinished: VecDeque<Peer>,
+}
+
+impl Forwarded {
+    /// Adds the rows that were read from a server, and what it has yet to send.
+    pub(crate) fn add(&mut self, rows: Vec<Row>, peer: Peer) {
+        self.rows.extend(rows);
+        if peer.body.is_some() {
+            self.unfinished.push_back(peer);
+        }
+    }
+
+    /// Whether all rows have arrived.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.unfinished.is_empty()
+    }
+
+    /// Returns the next row. It blocks unless all rows have arrived.
+    pub(crate) fn next_row(&mut self) -> Result<Option<Row>> {
+        while self.rows.is_empty()
+            && let Some(mut peer) = self.unfinished.pop_front()
+        {
+            Handle::current().block_on(peer.receive())?;
+            let rows = peer.take_rows()?;
+            self.add(rows, peer);
+        }
+        Ok(self.rows.pop_front())
+    }
+}

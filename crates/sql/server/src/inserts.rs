@@ -1,0 +1,249 @@
+//! Rows that clients write: `INSERT … VALUES`, and the route `/inserts-stream`.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use hyper::{Request, Response};
+use ottla_resource_limits::aside;
+use ottla_client::ProducerRecord;
+use ottla_service::caller::{AclOperation, Caller};
+use ottla_service::streamed::{Upload, continue_body};
+use ottla_sql::{Inserter, NewRecord};
+use ottla_sql_language::ast::{Identifier, InsertValues};
+use ottla_sql_language::{Column, Namespace, ROWTIME, SqlType, Value};
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use crate::answer::{DELIMITED, Media};
+use crate::json::{Sender, read_object, read_value, sql_name};
+use crate::node::{Node, View};
+use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result, SERVER_ERROR, SHUTTING_DOWN, blocking, response};
+use crate::rights;
+use crate::session::{Arguments, Session, read_body};
+
+const MAX_LINE_BYTES: usize = 16 << 20;
+const ACKS_AT_ONCE: u64 = 4_096;
+
+pub(crate) async fn insert_values(node: &Arc<Node>, insert: InsertValues, session: &Session) -> Result<()> {
+    let (view, properties, now, target) = (node.view(), session.properties.clone(), node.kafka.clock.now_ms(), insert.target.name.clone());
+    let failed = |refusal: Refusal| Refusal::new(refusal.code, format!("Failed to insert values into '{target}'. {refusal}"));
+    let engine = node.engine_of(&session.caller, &view.engine)?;
+    if let Some(source) = engine.source(&target) {
+        rights::on_topic(&session.caller, AclOperation::Write, &source.topic)?;
+        check_topic(node, &source.topic).await.map_err(failed)?;
+    }
+    let record = blocking(move || Ok(engine.insert_values(&insert, &properties, now)?)).await?;
+    write(node, &[record]).await.1.map_err(failed)?;
+    session.caller.changed(&format!("INSERT INTO {target} VALUES"));
+    Ok(())
+}
+
+/// The producer would wait for the topic until its time is up.
+async fn check_topic(node: &Node, topic: &str) -> Result<()> {
+    match node.kafka.describe(topic).await.map_err(|error| Refusal::new(SERVER_ERROR, error))? {
+        Some(_) => Ok(()),
+        None => Err(Refusal::new(BAD_STATEMENT, format!("The topic {topic} does not exist any more. Create it again."))),
+    }
+}
+
+/// Returns how many of the first records were written, and the error of the next.
+async fn write(node: &Node, records: &[NewRecord]) -> (u64, Result<()>) {
+    let (mut deliveries, mut written, mut outcome) = (Vec::new(), 0, Ok(()));
+    for NewRecord { topic, key, value, timestamp } in records {
+        let record =
+            ProducerRecord { topic, timestamp: Some(*timestamp), key: key.as_deref(), value: value.as_deref(), ..Default::default() };
+        if let Err(error) = node.producer.check_size(&record) {
+            outcome = Err(Refusal::new(BAD_STATEMENT, error));
+            break;
+        }
+        match node.producer.send(record).await {
+            Ok(delivery) => deliveries.push(delivery),
+            Err(error) => {
+                outcome = Err(Refusal::new(SERVER_ERROR, error));
+                break;
+            }
+        }
+    }
+    for delivery in deliveries {
+        if let Err(error) = delivery.wait().await {
+            outcome = Err(Refusal::new(SERVER_ERROR, error));
+            break;
+        }
+        written += 1;
+    }
+    node.counts.inserted_rows.fetch_add(written, Ordering::Relaxed);
+    (written, outcome)
+}
+
+/// The lines of a request's body.
+struct Lines {
+    upload: Option<Upload>,
+    rest: Vec<u8>,
+}
+
+impl Lines {
+    /// One or more whole lines, or `None` at the end. The future may be dropped.
+    async fn next(&mut self) -> Result<Option<Vec<u8>>> {
+        while let Some(upload) = &mut self.upload {
+            let Some(piece) = upload.next().await.map_err(|error| Refusal::new(BAD_REQUEST, error))? else {
+                self.upload = None;
+                break;
+            };
+            self.rest.extend_from_slice(&piece);
+            if let Some(after) = piece.iter().rev().position(|byte| *byte == b'\n') {
+                let rest = self.rest.split_off(self.rest.len() - after);
+                return Ok(Some(std::mem::replace(&mut self.rest, rest)));
+            }
+            if self.rest.len() > MAX_LINE_BYTES {
+                return Err(Refusal::new(BAD_REQUEST, format!("A line may have {MAX_LINE_BYTES} bytes.")));
+            }
+        }
+        Ok(Some(std::mem::take(&mut self.rest)).filter(|rest| !rest.is_empty()))
+    }
+}
+
+pub(crate) async fn stream(node: &Arc<Node>, request: &mut Request<Bytes>) -> Result<Response<Bytes>> {
+    let mut lines = Lines { upload: Upload::of(request), rest: Vec::new() };
+    let late = |_| Refusal::of_status(hyper::StatusCode::REQUEST_TIMEOUT, "The first line of the request did not arrive in time");
+    let mut first = tokio::time::timeout(node.config.command_timeout, lines.next()).await.map_err(late)??.unwrap_or_default();
+    let rows = first.split_off(first.iter().position(|byte| *byte == b'\n').unwrap_or(first.len()));
+    let arguments: Arguments = aside(|| read_body(&first))?;
+    let session = aside(|| Session::of(&arguments, &node.config, Caller::of(request)))?;
+    let target =
+        sql_name(&arguments.target.ok_or_else(|| Refusal::new(BAD_REQUEST, "The first line must name the stream as \"target\"."))?);
+    let view = node.view_with(&target).await;
+    let inserter = inserter_for(node, &view, &target, &session).await?;
+    check_topic(node, &inserter.source().topic).await?;
+    session.caller.changed(&format!("began to insert rows into {target}"));
+    let is_array = Media::accepted(request.headers(), false) == Media::Array;
+    let mut response = if is_array { response("application/json", "[") } else { response(DELIMITED, "") };
+    let mut acks = Acks { body: continue_body(&mut response), is_array, sent: 0, written: 0 };
+    let node = Arc::clone(node);
+    tokio::spawn(async move {
+        let outcome = take_rows(&node, inserter, &session, rows, &mut lines, &mut acks).await;
+        // A client of HTTP/1.1 may send all its rows before it reads.
+        let skip_the_rest = async { while let Ok(Some(_)) = lines.next().await {} };
+        tokio::join!(acks.finish(outcome), tokio::time::timeout(node.config.command_timeout, skip_the_rest)).0
+    });
+    Ok(response)
+}
+
+/// The acknowledgements. They are only counted until the client takes them, so one that reads late
+/// does not stop its own rows.
+struct Acks {
+    body: mpsc::Sender<Bytes>,
+    is_array: bool,
+    sent: u64,
+    written: u64,
+}
+
+impl Acks {
+    fn element(&self, number: u64, text: &str) -> String {
+        match self.is_array {
+            true => format!("{}{text}", if number == 0 { "" } else { "," }),
+            false => format!("{text}\n"),
+        }
+    }
+
+    /// Sends some of those that are due. The future may be dropped.
+    async fn send(&mut self) -> Option<()> {
+        let until = self.written.min(self.sent + ACKS_AT_ONCE);
+        let permit = self.body.reserve().await.ok()?;
+        permit
+            .send((self.sent..until).map(|seq| self.element(seq, &format!(r#"{{"status":"ok","seq":{seq}}}"#))).collect::<String>().into());
+        self.sent = until;
+        Some(())
+    }
+
+    async fn finish(mut self, outcome: Result<()>) -> Option<()> {
+        while self.sent < self.written {
+            self.send().await?;
+        }
+        let error =
+            outcome.err().map(|error| json!({ "status": "error", "seq": self.sent, "error_code": error.code, "message": error.message }));
+        let last =
+            error.map(|error| self.element(self.sent, &error.to_string())).unwrap_or_default() + if self.is_array { "]" } else { "" };
+        self.body.send(Some(last).filter(|last| !last.is_empty())?.into()).await.ok()
+    }
+}
+
+async fn inserter_for(node: &Node, view: &View, target: &str, session: &Session) -> Result<Arc<Inserter>> {
+    let engine = node.engine_of(&session.caller, &view.engine)?;
+    if let Some(source) = engine.source(target) {
+        rights::on_topic(&session.caller, AclOperation::Write, &source.topic)?;
+    }
+    let (target, properties) = (Identifier::new(target), session.properties.clone());
+    blocking(move || Ok(Arc::new(engine.inserter(&target, &properties)?))).await
+}
+
+async fn take_rows(
+    node: &Node,
+    mut inserter: Arc<Inserter>,
+    session: &Session,
+    mut rows: Vec<u8>,
+    lines: &mut Lines,
+    acks: &mut Acks,
+) -> Result<()> {
+    let (mut stopping, topics) = (node.stopping.subscribe(), [inserter.source().topic.clone()]);
+    let mut lost = pin!(session.caller.loses(AclOperation::Write, &topics));
+    loop {
+        let (view, known) = (node.view(), Arc::clone(inserter.source()));
+        let Some(source) = view.engine.source(&known.name).filter(|source| source.topic == known.topic) else {
+            return Err(Refusal::new(BAD_STATEMENT, format!("{} was dropped.", known.name)));
+        };
+        // With the old columns and formats, a row would lose its new values, or be unreadable.
+        if !Arc::ptr_eq(source, &known) {
+            inserter = inserter_for(node, &view, &known.name, session).await?;
+        }
+        let (inserter, now) = (Arc::clone(&inserter), node.kafka.clock.now_ms());
+        let (records, readable) = blocking(move || {
+            let mut records = Vec::new();
+            let mut lines = rows.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
+            let readable = lines.try_for_each(|line| record(&inserter, line, now).map(|record| records.push(record)));
+            Ok((records, readable))
+        })
+        .await?;
+        let (written, outcome) = write(node, &records).await;
+        acks.written += written;
+        outcome.and(readable)?;
+        rows = loop {
+            tokio::select! {
+                biased;
+                _ = stopping.wait_for(|stopping| *stopping) => return Err(Refusal::new(SHUTTING_DOWN, "The server is shutting down.")),
+                denied = &mut lost => return Err(denied.into()),
+                sent = acks.send(), if acks.sent < acks.written => if sent.is_none() {
+                    return Ok(());
+                },
+                next = lines.next() => match next? {
+                    Some(rows) => break rows,
+                    None => return Ok(()),
+                },
+            }
+        };
+    }
+}
+
+fn record(inserter: &Inserter, line: &[u8], now: i64) -> Result<NewRecord> {
+    let refuse = |message: String| Refusal::new(BAD_REQUEST, message);
+    let schema = &inserter.source().schema;
+    let is_column = |name: &str| schema.columns.iter().any(|column| &*column.name == name);
+    let given = str::from_utf8(line).ok().and_then(|line| read_object(line, sql_name, &is_column));
+    let mut given = given.ok_or_else(|| refuse("Invalid JSON in inserts stream".to_owned()))?;
+    let mut take = |Column { name, sql_type, namespace }: &Column| match given
+        .remove(&**name)
+        .map(|json| read_value(json, sql_type, Sender::Client))
+    {
+        None | Some(Some(Value::Null)) if *namespace == Namespace::Key => Err(refuse(format!("Key field must be specified: {name}"))),
+        None => Ok(Value::Null),
+        Some(value) => value.ok_or_else(|| refuse(format!("Can't coerce a field into type {sql_type}: {name}"))),
+    };
+    let key: Vec<_> = schema.key().map(&mut take).collect::<Result<_>>()?;
+    let value: Vec<_> = schema.value().map(&mut take).collect::<Result<_>>()?;
+    let timestamp = take(&Column::value(ROWTIME, SqlType::BigInt))?.as_i64().unwrap_or(now);
+    if let Some(header) = schema.headers().find(|column| given.contains_key(&*column.name)) {
+        return Err(refuse(format!("Cannot insert into HEADER columns: {}", header.name)));
+    }
+    inserter.record(&key, &value, timestamp).map_err(|error| refuse(error.message))
+}

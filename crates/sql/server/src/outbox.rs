@@ -1,0 +1,92 @@
+//! The events of a query on their way to its client, bounded by their number and by their size.
+
+use std::sync::Arc;
+
+use ottla_resource_limits::aside;
+use ottla_service::shares::Holder;
+use ottla_sql_functions::{LARGE_ROW, row_bytes};
+use ottla_sql_language::LogicalSchema;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::answer::{Claim, Event};
+use crate::config::Config;
+use crate::refusal::Result;
+
+/// So many small events wait for a slow reader before its query must wait too.
+const WAITING: usize = 256;
+/// An event waits until no more are ahead of it than fit into this, if all had its size.
+const WAITING_BYTES: usize = 1 << 20;
+
+pub(crate) struct Outbox {
+    pub(crate) events: mpsc::Sender<Event>,
+    config: Arc<Config>,
+    client: Holder,
+    /// PRINT has none.
+    schema: Option<Arc<LogicalSchema>>,
+    /// One large row at a time is on its way, so a slow reader makes its query wait and not fail.
+    large_turn: Arc<Semaphore>,
+    runtime: Handle,
+}
+
+impl Outbox {
+    pub(crate) fn new(config: &Arc<Config>, client: Holder, schema: Option<Arc<LogicalSchema>>) -> (Outbox, mpsc::Receiver<Event>) {
+        let (events, receiver) = mpsc::channel(WAITING);
+        (
+            Outbox {
+                events,
+                config: Arc::clone(config),
+                client,
+                schema,
+                large_turn: Arc::new(Semaphore::new(1)),
+                runtime: Handle::current(),
+            },
+            receiver,
+        )
+    }
+
+    fn bytes_of(&self, event: &Event) -> usize {
+        match (event, &self.schema) {
+            (Event::Row(row) | Event::Tombstone(row), Some(schema)) => row_bytes(row, &schema.columns),
+            (Event::Line(line), _) => line.len(),
+            _ => 0,
+        }
+    }
+
+    /// Waits for the reader. One that has gone away is not an error.
+    pub(crate) async fn send(&self, event: Event) -> Result<()> {
+        self.send_sized(self.bytes_of(&event), event).await
+    }
+
+    async fn send_sized(&self, bytes: usize, mut event: Event) -> Result<()> {
+        if bytes > LARGE_ROW {
+            let _charge = self.config.budgets.waiting_row(&self.client, bytes)?;
+            let _turn = tokio::select! {
+                Ok(turn) = Arc::clone(&self.large_turn).acquire_owned() => turn,
+                () = self.events.closed() => return Ok(()),
+            };
+            event = Event::Large(Box::new(event), Claim { _charge, _turn });
+        }
+        if let Some(place) = self.events.reserve_many(places_for(bytes)).await.ok().and_then(|mut places| places.next()) {
+            place.send(event);
+        }
+        Ok(())
+    }
+
+    /// As [`Outbox::send`], for code that cannot await. A runtime gives its other work to another
+    /// thread meanwhile, so only this query waits for its reader.
+    pub(crate) fn blocking_send(&self, event: Event) -> Result<()> {
+        let bytes = self.bytes_of(&event);
+        let has_room = bytes <= LARGE_ROW && self.events.capacity() >= places_for(bytes);
+        match if has_room { self.events.try_send(event) } else { Err(TrySendError::Full(event)) } {
+            Err(TrySendError::Full(event)) => aside(|| self.runtime.block_on(self.send_sized(bytes, event))),
+            Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
+        }
+    }
+}
+
+/// Returns how many places must be free before an event of this size goes.
+fn places_for(bytes: usize) -> usize {
+    WAITING.saturating_sub(WAITING_BYTES / bytes.max(1)).max(1)
+}

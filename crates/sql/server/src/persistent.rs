@@ -1,0 +1,425 @@
+//! Runs the persistent queries: starts each as an application of Streams, starts it again after a
+//! failure, and ends it.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ottla_resource_limits::{Jobs, SetAside, aside};
+use ottla_sql::{Engine, PersistentQuery, ProcessingLog, Properties, Source};
+use ottla_sql_formats::SchemaRegistry;
+use ottla_streams::internal::{hosted, stall_of};
+use ottla_streams::{Counters, OffsetReset, RunningStreams, Streams, StreamsError, StreamsPool, StreamsState};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Backoff;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{error, info, warn};
+
+use crate::budgets::{Demand, Files};
+use crate::config::Config;
+use crate::confinement::Confinement;
+use crate::kafka::Kafka;
+use crate::refusal::Refusal;
+use crate::retries::Retries;
+use crate::{first_offsets, leftovers};
+
+/// Without these, a new group waits three seconds for its tasks.
+const GROUP_DEFAULTS: [(&str, &str); 2] =
+    [("group.streams.initial.rebalance.delay.ms", "0"), ("group.streams.assignment.interval.ms", "0")];
+/// How long a query that must stop may go on with the rows that one record turns into.
+const LAST_RECORD_WAIT: Duration = Duration::from_secs(10);
+
+/// What all queries of a server share.
+pub(crate) struct Workshop {
+    pub(crate) config: Arc<Config>,
+    pub(crate) kafka: Kafka,
+    pub(crate) registry: Option<Arc<dyn SchemaRegistry>>,
+    pub(crate) pool: StreamsPool,
+    pub(crate) log: ProcessingLog,
+    /// The `HOST:PORT` at which other servers reach this one.
+    pub(crate) address: Option<String>,
+    /// A server with a queries file has none.
+    command_topic: Option<Uuid>,
+    /// By the ids of their applications.
+    jobs: Jobs,
+}
+
+impl Workshop {
+    pub(crate) fn new(
+        config: Arc<Config>,
+        kafka: Kafka,
+        registry: Option<Arc<dyn SchemaRegistry>>,
+        pool: StreamsPool,
+        log: ProcessingLog,
+        address: Option<String>,
+        command_topic: Option<Uuid>,
+    ) -> Workshop {
+        let jobs = Jobs::new(config.streams.get("state.dir").map(|path| Path::new(path.trim())), format!("sql {}", kafka.cluster_id));
+        Workshop { config, kafka, registry, pool, log, address, command_topic, jobs }
+    }
+
+    /// Returns how many tasks with state a query has, if this server runs them all. The start of the
+    /// query reports a topic that cannot be described.
+    pub(crate) async fn stateful_tasks(&self, stateful_parts: usize, sources: &[Arc<Source>]) -> usize {
+        let mut partitions = 1;
+        for source in sources.iter().filter(|_| stateful_parts > 0) {
+            partitions = partitions.max(self.kafka.describe(&source.topic).await.ok().flatten().map_or(0, |topic| topic.partitions.len()));
+        }
+        stateful_parts * partitions
+    }
+
+    pub(crate) async fn take_files(&self, files: &mut Files, query: &PersistentQuery) -> Result<(), Refusal> {
+        let stateful_tasks = self.stateful_tasks(query.stateful_parts(), &query.sources).await;
+        let threads: usize = self.config.streams.get("num.stream.threads").and_then(|count| count.trim().parse().ok()).unwrap_or(1);
+        // Each thread reads and writes, and with state it also restores.
+        let clients = threads * if stateful_tasks > 0 { 3 } else { 2 };
+        self.config.budgets.take_files(files, &Demand { clients, brokers: self.kafka.brokers(), stateful_tasks })
+    }
+
+    /// Gives an application the pool, its properties, and the place to start in each topic.
+    pub(crate) fn equip(
+        &self,
+        streams: Streams,
+        properties: Properties,
+        sources: &[Arc<Source>],
+        from_beginning: impl Fn(&str) -> bool,
+    ) -> Streams {
+        let streams = properties.into_iter().fold(streams.pool(&self.pool), |streams, (name, value)| streams.property(name, value));
+        let reset = |topic: &str| if from_beginning(topic) { OffsetReset::Earliest } else { OffsetReset::Latest };
+        sources.iter().fold(streams, |streams, source| streams.offset_reset(&source.topic, reset(&source.topic)))
+    }
+
+    fn application(&self, query: &PersistentQuery) -> Streams {
+        let mut properties: Properties = GROUP_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        properties.extend(query.streams_properties());
+        properties.extend(self.address.clone().map(|address| ("application.server".to_owned(), address)));
+        let streams = Streams::new(&query.application_id, |app| query.build(app, &self.log));
+        // The confinement gives the stored ends, so a partition without one is new.
+        let has_ends = first_offsets::stored(query).is_some();
+        self.equip(streams, properties, &query.sources, |topic| has_ends || query.from_beginning(topic))
+    }
+
+    /// Deletes what an application has left on this machine.
+    pub(crate) async fn remove_state(&self, application: &str) {
+        self.jobs.pardon(application);
+        let streams = Streams::new(application, |_| {}).pool(&self.pool);
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || streams.clean_up()).await {
+            warn!("Could not delete the state of {application}: {error}");
+        }
+    }
+
+    /// Deletes what an application has left here and in the cluster.
+    pub(crate) async fn remove(&self, application: &str, declared: &BTreeSet<String>) {
+        self.remove_state(application).await;
+        leftovers::remove(&self.kafka, self.registry.clone(), application, declared).await;
+    }
+}
+
+/// The topics of an engine's streams and tables.
+pub(crate) fn declared_topics(engine: &Engine) -> Arc<BTreeSet<String>> {
+    Arc::new(engine.sources().map(|source| source.topic.clone()).collect())
+}
+
+#[derive(Clone)]
+enum Wish {
+    Run {
+        query: Arc<PersistentQuery>,
+        is_paused: bool,
+    },
+    /// The server stops.
+    Stop,
+    /// The query ends for good. These topics must stay.
+    Retire(Arc<BTreeSet<String>>),
+}
+
+/// What a query has done on this server.
+#[derive(Clone, Default)]
+pub(crate) struct Seen {
+    /// `None` before the start, and between a failure and the next attempt.
+    pub(crate) streams: Option<Arc<RunningStreams>>,
+    /// The last failures with their times, oldest first.
+    pub(crate) errors: VecDeque<(i64, StreamsError)>,
+    pub(crate) failures: u64,
+    /// The version of the query that was last started.
+    started: Option<Arc<PersistentQuery>>,
+    /// Of the attempts before this one.
+    earlier: Counters,
+    has_failed: bool,
+    is_paused: bool,
+    has_ended: bool,
+}
+
+impl Seen {
+    /// As ksqlDB names it.
+    pub(crate) fn state(&self) -> &'static str {
+        let is_well = !self.has_failed || self.streams.as_ref().is_some_and(|streams| streams.state() == StreamsState::Running);
+        match (self.is_paused, is_well) {
+            (true, _) => "PAUSED",
+            (false, true) if self.stall().is_some() => "UNRESPONSIVE",
+            (false, true) => "RUNNING",
+            (false, false) => "ERROR",
+        }
+    }
+
+    /// Returns why the query makes no progress, although it has not failed.
+    pub(crate) fn stall(&self) -> Option<String> {
+        stall_of(self.streams.as_ref()?)
+    }
+
+    pub(crate) fn counters(&self) -> Counters {
+        let mut counters = self.earlier;
+        counters += self.streams.as_ref().map(|streams| streams.counters()).unwrap_or_default();
+        counters
+    }
+}
+
+struct Run {
+    wish: watch::Sender<Wish>,
+    seen: watch::Receiver<Seen>,
+    resumes: u64,
+}
+
+pub(crate) struct Persistent {
+    pub(crate) workshop: Arc<Workshop>,
+    runs: Mutex<BTreeMap<String, Run>>,
+    /// Dropping it ends all queries at once.
+    tasks: Mutex<JoinSet<()>>,
+}
+
+impl Persistent {
+    pub(crate) fn new(workshop: Workshop) -> Persistent {
+        Persistent { workshop: Arc::new(workshop), runs: Mutex::default(), tasks: Mutex::default() }
+    }
+
+    fn runs(&self) -> MutexGuard<'_, BTreeMap<String, Run>> {
+        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn tasks(&self) -> MutexGuard<'_, JoinSet<()>> {
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes these the queries that run, and retires all others. Each comes with whether it is paused,
+    /// and how often it was resumed.
+    pub(crate) fn reconcile(&self, wanted: Vec<(Arc<PersistentQuery>, bool, u64)>, declared: &Arc<BTreeSet<String>>) {
+        let (mut runs, mut tasks) = (self.runs(), self.tasks());
+        while tasks.try_join_next().is_some() {}
+        runs.retain(|_, run| !run.seen.borrow().has_ended);
+        let ids: BTreeSet<_> = wanted.iter().map(|(query, ..)| &query.id).collect();
+        runs.iter().filter(|(id, _)| !ids.contains(id)).for_each(|(_, run)| _ = run.wish.send_replace(Wish::Retire(Arc::clone(declared))));
+        for (query, is_paused, resumes) in &wanted {
+            let wish = Wish::Run { query: Arc::clone(query), is_paused: *is_paused };
+            let Some(run) = runs.get_mut(&query.id) else {
+                let ((wish, wishes), (seeing, seen)) = (watch::channel(wish), watch::channel(Seen::default()));
+                tasks.spawn(supervise(Arc::clone(&self.workshop), query.application_id.clone(), wishes, seeing));
+                runs.insert(query.id.clone(), Run { wish, seen, resumes: *resumes });
+                continue;
+            };
+            let is_resumed = std::mem::replace(&mut run.resumes, *resumes) != *resumes;
+            if is_resumed {
+                self.workshop.jobs.pardon(&query.application_id);
+            }
+            if is_resumed
+                || !matches!(&*run.wish.borrow(), Wish::Run { query: known, is_paused: was } if Arc::ptr_eq(known, query) && was == is_paused)
+            {
+                run.wish.send_replace(wish);
+            }
+        }
+    }
+
+    /// Finishes the clean-up after a query that was terminated before this server started.
+    pub(crate) fn remove_later(&self, application: String, declared: Arc<BTreeSet<String>>) {
+        let workshop = Arc::clone(&self.workshop);
+        self.tasks().spawn(async move { workshop.remove(&application, &declared).await });
+    }
+
+    pub(crate) fn seen(&self, id: &str) -> Seen {
+        self.runs().get(id).map(|run| run.seen.borrow().clone()).unwrap_or_default()
+    }
+
+    /// The application of exactly this version of a query, if it runs.
+    pub(crate) fn streams(&self, query: &Arc<PersistentQuery>) -> Option<Arc<RunningStreams>> {
+        let runs = self.runs();
+        let seen = runs.get(&query.id)?.seen.borrow();
+        seen.streams.clone().filter(|_| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query)))
+    }
+
+    async fn await_seen(&self, id: &str, test: impl FnMut(&Seen) -> bool) -> Option<Seen> {
+        let mut seen = self.runs().get(id)?.seen.clone();
+        seen.wait_for(test).await.ok().map(|seen| seen.clone())
+    }
+
+    /// Waits a while until the query runs on this server, so that its author hears why it does not.
+    pub(crate) async fn await_start(&self, query: &Arc<PersistentQuery>, within: Duration) -> Result<(), StreamsError> {
+        let is_tried = |seen: &Seen| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query));
+        let started = async {
+            match self.await_seen(&query.id, is_tried).await {
+                Some(Seen { streams: Some(streams), .. }) => streams.running().await,
+                seen => seen.and_then(|mut seen| seen.errors.pop_back()).map_or(Ok(()), |(_, error)| Err(error)),
+            }
+        };
+        timeout(within, started).await.unwrap_or(Ok(()))
+    }
+
+    pub(crate) async fn await_pause(&self, id: &str, is_paused: bool) {
+        self.await_seen(id, |seen| seen.is_paused == is_paused).await;
+    }
+
+    /// Waits until the query writes no more on this server.
+    pub(crate) async fn await_end(&self, id: &str) {
+        self.await_seen(id, |seen| seen.has_ended).await;
+    }
+
+    /// Waits until all queries that were retired have been cleaned up. No other may run.
+    pub(crate) async fn await_removals(&self) {
+        let mut tasks = std::mem::take(&mut *self.tasks());
+        while tasks.join_next().await.is_some() {}
+    }
+
+    /// Lets all queries commit and leave their groups.
+    pub(crate) async fn stop(&self) {
+        let ids: Vec<_> = self.runs().iter().map(|(id, run)| (id.clone(), run.wish.send_replace(Wish::Stop)).0).collect();
+        for id in ids {
+            self.await_end(&id).await;
+        }
+        self.abort();
+    }
+
+    pub(crate) fn abort(&self) {
+        self.tasks().abort_all();
+        self.runs().clear();
+    }
+}
+
+async fn supervise(workshop: Arc<Workshop>, application: String, mut wishes: watch::Receiver<Wish>, seen: watch::Sender<Seen>) {
+    let mut files = Files::default();
+    let config = &workshop.config;
+    let (pauses, mut failures) = (Backoff::new(config.first_retry, config.longest_retry), 0);
+    let mut retries = Retries::default();
+    loop {
+        let wish = wishes.borrow_and_update().clone();
+        let Wish::Run { query, is_paused } = wish else {
+            seen.send_modify(|seen| seen.has_ended = true);
+            if let Wish::Retire(declared) = wish {
+                workshop.remove(&application, &declared).await;
+            }
+            return;
+        };
+        seen.send_modify(|seen| seen.is_paused = is_paused);
+        let job = workshop.jobs.job(&application, &query.statement);
+        if let Some(reason) = job.set_aside() {
+            set_aside(&workshop, &query, &reason, &seen);
+            if wishes.changed().await.is_err() {
+                return;
+            }
+            continue;
+        }
+        let began = Instant::now();
+        let confinement = Confinement::new(config, &query.statement, Some(job.clone()));
+        let outcome = attempt(&workshop, &query, (&confinement, &mut files), &mut wishes, &seen).await;
+        job.stopped();
+        seen.send_modify(|seen| (seen.earlier, seen.streams, seen.has_failed) = (seen.counters(), None, outcome.is_err()));
+        let Err(failure) = outcome else { continue };
+        if began.elapsed() > config.longest_retry {
+            failures = 0;
+        }
+        let pause = (!retries.must_wait(&failure, began.elapsed(), confinement.leaves_repeats())).then(|| pauses.exact(failures));
+        let failure = match pause {
+            Some(pause) => {
+                error!("The query {} has failed, and starts again in {pause:?}: {failure}", query.id);
+                failure
+            }
+            None => {
+                let why = "It does not start again by itself, because each try would write the same rows again";
+                let how = if workshop.address.is_some() { format!("RESUME {}; or a restart", query.id) } else { "A restart".to_owned() };
+                let message = format!("{}. {why}. {how} of the server starts it.", failure.to_string().trim_end_matches('.'));
+                error!("The query {} has failed: {message}", query.id);
+                StreamsError::State(message)
+            }
+        };
+        seen.send_modify(|seen| {
+            seen.errors.push_back((workshop.kafka.clock.now_ms(), failure));
+            seen.errors.drain(..seen.errors.len().saturating_sub(config.kept_errors));
+            (seen.failures, seen.started) = (seen.failures + 1, Some(Arc::clone(&query)));
+        });
+        tokio::select! {
+            () = sleep(pause.unwrap_or_default()), if pause.is_some() => failures += 1,
+            changed = wishes.changed() => if changed.is_err() {
+                return;
+            },
+        }
+    }
+}
+
+fn set_aside(workshop: &Workshop, query: &Arc<PersistentQuery>, reason: &SetAside, seen: &watch::Sender<Seen>) {
+    let (id, folder) = (&query.id, reason.folder.display());
+    let advice = match workshop.address {
+        Some(_) => format!("send RESUME {id};"),
+        None => format!("delete {folder} and start the server again"),
+    };
+    let message = format!("The query {id} does not run: {reason}. Remove the cause, and {advice}");
+    error!("{message}");
+    seen.send_modify(|seen| {
+        seen.errors = [(workshop.kafka.clock.now_ms(), StreamsError::State(message))].into();
+        (seen.has_failed, seen.started) = (true, Some(Arc::clone(query)));
+    });
+}
+
+/// Runs one version of a query until it fails, or something else is wished.
+async fn attempt(
+    workshop: &Workshop,
+    query: &Arc<PersistentQuery>,
+    (confinement, files): (&Arc<Confinement>, &mut Files),
+    wishes: &mut watch::Receiver<Wish>,
+    seen: &watch::Sender<Seen>,
+) -> Result<(), StreamsError> {
+    workshop.take_files(files, query).await.map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
+    confinement.begin_at(first_offsets::stored(query).cloned().unwrap_or_default());
+    confinement.belong_to(workshop.command_topic);
+    confinement.guard_sink(query.sink.as_deref());
+    let streams = Arc::new(hosted(aside(|| workshop.application(query)), confinement.clone()).start().await?);
+    info!("Started the query {}", query.id);
+    loop {
+        let is_paused = match &*wishes.borrow_and_update() {
+            Wish::Run { query: wanted, is_paused } if Arc::ptr_eq(wanted, query) => *is_paused,
+            _ => break,
+        };
+        if is_paused {
+            streams.pause()
+        } else {
+            streams.resume()
+        }
+        seen.send_modify(|seen| {
+            (seen.streams, seen.started, seen.is_paused) = (Some(Arc::clone(&streams)), Some(Arc::clone(query)), is_paused)
+        });
+        let recovers = async {
+            if streams.running().await.is_ok() {
+                seen.send_modify(|seen| seen.has_failed = false);
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            ended = streams.ended() => return ended.and(Err(StreamsError::State("the application has stopped".to_owned()))),
+            () = recovers => {}
+            changed = wishes.changed() => if changed.is_err() {
+                return Err(StreamsError::State("the server has gone".to_owned()));
+            },
+        }
+    }
+    let giving_up = async {
+        sleep(LAST_RECORD_WAIT).await;
+        confinement.give_up();
+        std::future::pending().await
+    };
+    let stopped = tokio::select! {
+        stopped = streams.stop() => stopped,
+        never = giving_up => never,
+    };
+    if let Err(error) = stopped {
+        warn!("The query {} has ended without its last commit: {error}", query.id);
+    }
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! The routes for queries: `/query`, `/query-stream` and `/ws/query` differ only in how the answer
+//! goes out.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hyper::{Request, Response};
+use ottla_resource_limits::polled_aside;
+use ottla_service::caller::Caller;
+use ottla_service::websocket;
+use ottla_sql::Select;
+use ottla_sql_language::ast::{ExprKind, Query, SelectItem, SourceKind, Statement};
+use percent_encoding::percent_decode_str;
+
+use crate::answer::{Answer, Media, fail};
+use crate::node::Node;
+use crate::plans::Pull;
+use crate::pull::Share;
+use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, Refusal, Result, blocking};
+use crate::session::{Arguments, Session, read_body, statements_of};
+use crate::{print, pull, push, rights};
+
+/// Reading a request of this size does not hold up others.
+const SHORT_REQUEST: usize = 4_096;
+
+pub(crate) async fn over_http(node: &Arc<Node>, request: &Request<Bytes>, is_older_route: bool) -> Result<Response<Bytes>> {
+    let (answer, ends_with_message) = start(node, request.body(), &Caller::of(request)).await?;
+    answer.into_response(Media::accepted(request.headers(), is_older_route), ends_with_message)
+}
+
+pub(crate) fn over_websocket(node: &Arc<Node>, request: &mut Request<Bytes>) -> Result<Response<Bytes>> {
+    let parameter = request.uri().query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("request="));
+    let parameter = parameter.ok_or_else(|| Refusal::new(BAD_REQUEST, "missing request parameter"))?;
+    let body: Vec<u8> = percent_decode_str(&parameter.replace('+', " ")).collect();
+    let (response, socket) =
+        websocket::accept(request).ok_or_else(|| Refusal::new(BAD_REQUEST, "This route needs a WebSocket; without one, use /query."))?;
+    let (node, caller) = (Arc::clone(node), Caller::of(request));
+    tokio::spawn(async move {
+        match start(&node, &body, &caller).await {
+            Ok((answer, _)) => answer.send_to(socket).await,
+            Err(refusal) => fail(&socket, refusal).await,
+        }
+    });
+    Ok(response)
+}
+
+/// The answer, and whether it will end with a final message.
+async fn start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(Answer, bool)> {
+    if let Some(pull) = node.view().plans.of_request(body) {
+        return pull::run(node, &pull, None, caller).await.map(|answer| (answer, false)).map_err(|refusal| refusal.about(&pull.text));
+    }
+    // Boxed, so that a query with a plan does not pay for the size of this future.
+    let started = Box::pin(plan_and_start(node, body, caller));
+    // Variables can make a short request long, and JSON may escape their dollar signs.
+    let is_short = body.len() < SHORT_REQUEST && !body.contains(&b'$') && !body.windows(2).any(|pair| pair == b"\\u");
+    if is_short { started.await } else { polled_aside(started).await }
+}
+
+async fn plan_and_start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(Answer, bool)> {
+    let arguments: Arguments = read_body(body)?;
+    let session = Session::of(&arguments, &node.config, caller.clone())?;
+    let script = arguments.sql.as_deref().unwrap_or_default();
+    let share = Share::of(&arguments)?;
+    if let Some(offset) = arguments.command_sequence_number {
+        node.commands.await_offset(offset).await?;
+    }
+    if let Some(pull) = node.view().plans.of_statement(script.trim_ascii(), &session.properties) {
+        return pull::run(node, &pull, share, caller).await.map(|answer| (answer, false)).map_err(|refusal| refusal.about(&pull.text));
+    }
+    let text = match &statements_of(script)?[..] {
+        [only] => only.text,
+        all => {
+            return Err(
+                Refusal::new(BAD_STATEMENT, format!("Expected exactly one KSQL statement; found {} instead", all.len())).about(script)
+            );
+        }
+    };
+    let (text, statement) = session.prepare(text, &node.view().engine, &node.config)?;
+    rights::check_statement(caller, &node.view().engine, &statement)?;
+    let started = match statement {
+        Statement::Query(query) => select(node, body, share, session, query.into(), &text).await,
+        Statement::Print(print) => print::start(node, &session, print, &text).await.map(|answer| (answer, false)),
+        _ => return Err(Refusal::new(BAD_STATEMENT, "Statement type not supported for this resource: send it to /ksql.").about(&text)),
+    };
+    started.map_err(|mut refusal| {
+        if refusal.code == BAD_STATEMENT && !refusal.message.contains("\nStatement: ") {
+            refusal.message += &format!("\nStatement: {text}");
+        }
+        refusal.about(&text)
+    })
+}
+
+fn has_calls(query: &Query) -> bool {
+    let selected = query.select.iter().filter_map(|item| match item {
+        SelectItem::All { .. } => None,
+        SelectItem::StructAll { base } => Some(base),
+        SelectItem::Single { expression, .. } => Some(expression),
+    });
+    selected.chain(&query.filter).flat_map(|expression| expression.walk()).any(|part| matches!(part.kind, ExprKind::Call { .. }))
+}
+
+async fn select(
+    node: &Arc<Node>,
+    body: &[u8],
+    share: Option<Share>,
+    session: Session,
+    statement: Arc<Query>,
+    text: &str,
+) -> Result<(Answer, bool)> {
+    let query = Arc::clone(&statement);
+    for join in &query.joins {
+        node.view_with(&join.relation.source.name).await;
+    }
+    let view = node.view_with(&query.from.source.name).await;
+    let (topics, properties, caller) = (node.kafka.topics(), session.properties, &session.caller);
+    let is_lookup = query.is_pull() && view.engine.source(&query.from.source.name).is_some_and(|source| source.kind == SourceKind::Table);
+    // Only a key in one of the registry's formats makes the plan of a look-up wait, and only calls
+    // make that of a short one long.
+    let is_quick = is_lookup
+        && text.len() < SHORT_REQUEST
+        && !has_calls(&query)
+        && view.engine.source(&query.from.source.name).is_some_and(|it| !it.key_format.format.uses_registry());
+    let (engine, overrides) = (node.engine_of(caller, &view.engine)?, properties.clone());
+    let plan = move || Ok(engine.select(&query, &overrides, &topics)?);
+    let query = match if is_quick { plan()? } else { blocking(plan).await? } {
+        Select::Transient(query) => return polled_aside(push::start(node, caller, query, text)).await.map(|answer| (answer, true)),
+        Select::Pull(query) => query,
+    };
+    let pull = Arc::new(Pull { query, text: text.to_owned(), properties });
+    view.plans.keep(Some(body).filter(|_| share.is_none()), &statement, &pull);
+    pull::run(node, &pull, share, caller).await.map(|answer| (answer, false))
+}

@@ -1,0 +1,350 @@
+//! The route `/ksql`: all statements but queries.
+//!
+//! Invariant: a request is rehearsed as a whole before its first statement runs, so a wrong one
+//! changes nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_resource_limits::polled_aside;
+use ottla_service::caller::Caller;
+use ottla_sql::{Applied, Engine, PersistentQuery, Plan, Sandbox, Start};
+use ottla_sql_language::ast::Statement;
+use ottla_sql_language::mask_secrets;
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use crate::budgets::Files;
+use crate::connectors::warning;
+use crate::ledger::{Action, Fate};
+use crate::node::Node;
+use crate::persistent::declared_topics;
+use crate::refusal::{BAD_REQUEST, BAD_STATEMENT, BEHIND, Refusal, Result, WRONG_ROUTE, blocking};
+use crate::session::{Arguments, Session, read_body, statements_of};
+use crate::{assertions, describe, first_offsets, inserts, rights};
+
+/// How long a statement waits for its query to read its topics.
+const START_WAIT: Duration = Duration::from_secs(5);
+/// The time for the brokers to learn of a topic that another server has made.
+const OVERTAKEN_PAUSE: Duration = Duration::from_millis(20);
+/// A request runs no further statement once its entities have this size.
+const MAX_ANSWER_BYTES: usize = 16 << 20;
+
+pub(crate) async fn answer(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<Value> {
+    polled_aside(read_and_run(node, body, caller)).await
+}
+
+async fn read_and_run(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<Value> {
+    let arguments: Arguments = read_body(body)?;
+    let script = arguments.sql.as_deref().ok_or_else(|| Refusal::new(BAD_REQUEST, "The request needs its statements as \"ksql\"."))?;
+    if let Some(offset) = arguments.command_sequence_number {
+        node.commands.await_offset(offset).await?;
+    }
+    run(node, script, Session::of(&arguments, &node.config, caller)?).await.map(Value::from)
+}
+
+pub(crate) async fn run(node: &Arc<Node>, script: &str, mut session: Session) -> Result<Vec<Value>> {
+    let texts: Vec<_> = statements_of(script)?.into_iter().map(|piece| piece.text.to_owned()).collect();
+    // A server that cannot catch up still tells what it knows. A change tries again, and is refused.
+    let _ = timeout(Duration::from_secs(1), node.commands.catch_up()).await;
+    if texts.len() > 1 {
+        let (node, texts, session) = (Arc::clone(node), texts.clone(), session.clone());
+        blocking(move || rehearse(&node, &texts, session)).await?;
+    }
+    let (mut entities, mut bytes) = (Vec::new(), 0);
+    for text in &texts {
+        let outcome = if bytes < MAX_ANSWER_BYTES {
+            execute(node, text, &mut session).await
+        } else {
+            let message = format!(
+                "The answer has reached {MAX_ANSWER_BYTES} bytes. This statement and the later ones have not run: send them again."
+            );
+            Err(Refusal::new(BAD_REQUEST, message).about(text))
+        };
+        match outcome {
+            Ok(entity) => {
+                bytes += entity.as_ref().map_or(0, |entity| entity.to_string().len());
+                entities.extend(entity);
+            }
+            Err(mut refusal) => {
+                refusal.entities = entities;
+                return Err(refusal);
+            }
+        }
+    }
+    Ok(entities)
+}
+
+/// Whether the statement goes into the command topic.
+pub(crate) fn is_command(statement: &Statement) -> bool {
+    use Statement::*;
+    matches!(
+        statement,
+        CreateSource(_)
+            | CreateAsSelect(_)
+            | InsertInto(_)
+            | DropSource { .. }
+            | AlterSource { .. }
+            | CreateType { .. }
+            | DropType { .. }
+            | Terminate(_)
+            | Pause(_)
+            | Resume(_)
+    )
+}
+
+/// Refuses what this route never takes.
+fn check_kind(statement: &Statement) -> Result<()> {
+    match statement {
+        Statement::Query(_) | Statement::Print(_) => Err(Refusal::new(
+            WRONG_ROUTE,
+            "The following statement types should be issued to the websocket endpoint '/query':\n\t* PRINT\n\t* SELECT",
+        )),
+        Statement::AlterSystem { .. } => Err(Refusal::new(
+            BAD_STATEMENT,
+            "Cannot alter system properties while the server runs. Change its file, or use SET for a session.",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// The push query that the statement terminates, if it does.
+fn terminated_push(node: &Node, statement: &Statement) -> Option<Arc<crate::transients::Transient>> {
+    if let Statement::Terminate(Some(id)) = statement { node.transients.find(&id.name) } else { None }
+}
+
+fn rehearse(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
+    let (mut engine, topics) = (node.engine_of(&session.caller, &node.view().engine)?, node.kafka.topics());
+    let (sandbox, mut ended) = (Sandbox::over(&topics), Vec::new());
+    for text in texts {
+        let (text, statement) = session.prepare(text, &engine, &node.config)?;
+        let mut step = || {
+            check_kind(&statement)?;
+            rights::check_statement(&session.caller, &engine, &statement)?;
+            match &statement {
+                _ if session.obey(&statement, &node.config)? || terminated_push(node, &statement).is_some() => {}
+                _ if is_command(&statement) => {
+                    if !session.caller.may_do_all() {
+                        rights::check_plan(&session.caller, &engine, &engine.plan(&statement, &text, &session.properties, &sandbox)?)?;
+                    }
+                    let applied = engine.rehearse(&statement, &text, &session.properties, &sandbox)?;
+                    check_id(node, &applied, &ended)?;
+                    ended.extend(applied.terminated.iter().map(|query| query.application_id.clone()));
+                }
+                Statement::InsertValues(insert) => _ = engine.insert_values(insert, &session.properties, node.kafka.clock.now_ms())?,
+                Statement::Describe { name, .. } => _ = describe::find_source(&engine, name)?,
+                Statement::DescribeFunction(name) => _ = describe::one_function(name)?,
+                Statement::Explain { statement, text } => _ = engine.explain(statement, text, &session.properties, &sandbox)?,
+                _ => {}
+            }
+            Ok(())
+        };
+        step().map_err(|refusal: Refusal| refusal.about(&text))?;
+    }
+    Ok(())
+}
+
+/// Refuses the id of a query that has ended, because its group and state may still be there.
+fn check_id(node: &Node, applied: &Applied, also_ended: &[String]) -> Result<()> {
+    match &applied.started {
+        Some(query) if node.commands.ledger().retired.contains(&query.application_id) || also_ended.contains(&query.application_id) => {
+            Err(Refusal::new(
+                BAD_STATEMENT,
+                format!("Query ID '{}' belonged to a query that was terminated. Choose another QUERY_ID.", query.id),
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn execute(node: &Arc<Node>, text: &str, session: &mut Session) -> Result<Option<Value>> {
+    let (text, statement) = session.prepare(text, &node.view().engine, &node.config)?;
+    let entity = carry_out(node, statement, &text, session).await.map_err(|refusal| refusal.about(&text))?;
+    Ok(entity.and_then(|mut entity| {
+        let fields = entity.as_object_mut()?;
+        fields.entry("statementText").or_insert_with(|| mask_secrets(&text).into());
+        fields.entry("warnings").or_insert_with(|| json!([]));
+        Some(entity)
+    }))
+}
+
+async fn carry_out(node: &Arc<Node>, statement: Statement, text: &str, session: &mut Session) -> Result<Option<Value>> {
+    check_kind(&statement)?;
+    let caller = &session.caller.clone();
+    rights::check_statement(caller, &node.view().engine, &statement)?;
+    if session.obey(&statement, &node.config)? {
+        return Ok(None);
+    }
+    if let Some(transient) = terminated_push(node, &statement) {
+        rights::check_owner(caller, &transient)?;
+        transient.end(Ok(()));
+        caller.changed(text);
+        return Ok(Some(json!({ "@type": "terminate_query", "queryId": transient.id, "wasTerminated": true })));
+    }
+    Ok(Some(match statement {
+        _ if is_command(&statement) => command(node, text, session).await?,
+        Statement::InsertValues(insert) => return inserts::insert_values(node, insert, session).await.map(|()| None),
+        Statement::List(listing) => describe::list(node, listing, session).await?,
+        Statement::Describe { name, extended } => describe::one_source(node, caller, &name, extended).await?,
+        Statement::DescribeAll { kind, extended } => describe::all_sources(node, caller, kind, extended).await,
+        Statement::DescribeFunction(name) => describe::one_function(&name)?,
+        Statement::DescribeConnector(name) => describe::connector(node, caller, &name.name).await?,
+        Statement::ExplainQuery(id) => describe::query(node, caller, &id)?,
+        Statement::Explain { statement, text } => {
+            let (engine, topics, properties) =
+                (node.engine_of(caller, &node.view().engine)?, node.kafka.topics(), session.properties.clone());
+            let kind = match &*statement {
+                Statement::Query(query) if query.is_pull() => "PULL",
+                Statement::Query(_) => "PUSH",
+                _ => "PERSISTENT",
+            };
+            let explain =
+                move || Ok(describe::explanation("", &text, engine.explain(&statement, &text, &properties, &topics)?, &properties, kind));
+            json!({ "@type": "queryDescription", "queryDescription": blocking(explain).await? })
+        }
+        Statement::CreateConnector { kind, name, config, if_not_exists } => {
+            let entity = node.connectors.of(caller).create(kind, &name.name, &config, if_not_exists).await?;
+            caller.changed(&format!("CREATE CONNECTOR {}", name.name));
+            entity
+        }
+        Statement::DropConnector { name, if_exists } => {
+            node.connectors.of(caller).drop(&name.name, if_exists).await.inspect(|_| caller.changed(text))?
+        }
+        Statement::AssertTopic { topic, exists, properties, timeout } => {
+            assertions::topic(node, &topic, exists, &properties, timeout).await?
+        }
+        Statement::AssertSchema { subject, id, exists, timeout } => assertions::schema(node, caller, subject, id, exists, timeout).await?,
+        _ => return Err(Refusal::new(BAD_STATEMENT, "Only a shell or a test file may hold this statement.")),
+    }))
+}
+
+/// A plan whose topic and subjects exist.
+struct Performed {
+    plan: Arc<Plan>,
+    created: Vec<String>,
+}
+
+/// Plans a statement and makes its topic and subjects. The tree is made again, because a type may
+/// have changed. Returns `None` if somebody else has made the topic since the plan looked.
+fn perform(node: &Node, mut engine: Engine, text: &str, Session { caller, properties, .. }: &Session) -> Result<Option<Performed>> {
+    let topics = node.kafka.topics();
+    let statement = engine.parse(text)?;
+    // This engine may be newer than the one that the statement was checked with.
+    rights::check_statement(caller, &engine, &statement)?;
+    let mut plan = node.engine_of(caller, &engine)?.plan(&statement, text, properties, &topics)?;
+    rights::check_plan(caller, &engine, &plan)?;
+    if !plan.is_empty() {
+        // Every server will do this, and none must fail at it.
+        let (known, applied) = (engine.clone(), engine.apply(&plan.command)?);
+        check_id(node, &applied, &[])?;
+        // A query that is stored without room could take that of an older one at the next start.
+        if let Some(query) = applied.started.as_ref().filter(|query| known.query(&query.id).is_none()) {
+            Handle::current().block_on(node.persistent.workshop.take_files(&mut Files::default(), query))?;
+        }
+        if let Some(query) = &applied.started {
+            Handle::current().block_on(settle_start(node, &mut plan, query, known.query(&query.id).map(|old| &**old)));
+        }
+        match plan.perform(&topics) {
+            Err(_) if topics.was_overtaken() => return Ok(None),
+            performed => performed?,
+        }
+    }
+    Ok(Some(Performed { plan: Arc::new(plan), created: topics.created() }))
+}
+
+/// Adds to the command with which guarantee its query runs, and where it begins.
+async fn settle_start(node: &Node, plan: &mut Plan, query: &PersistentQuery, replaced: Option<&PersistentQuery>) {
+    let decision = node.guarantees.decide(&node.kafka, query, replaced).await;
+    if let Some(warning) = decision.warning {
+        warn!("{warning}");
+        plan.warnings.push(warning);
+    }
+    let ends = match replaced {
+        Some(old) => first_offsets::stored(old).cloned(),
+        // After a failure, the query begins where its sources end when it starts.
+        None => first_offsets::current(&node.kafka, query, decision.is_exactly_once).await.ok(),
+    };
+    plan.command.start = Some(Start { is_exactly_once: decision.is_exactly_once, ends });
+}
+
+async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Value> {
+    let turn = node.commands.writing.lock().await;
+    let mut performed = Vec::new();
+    let (plan, offset, applied) = match store(node, text, session, &mut performed).await {
+        Ok(Stored::Needless(plan)) => return Ok(warning(plan.warnings.join(" "))),
+        Ok(Stored::Counted { plan, offset, applied }) => (plan, offset, applied),
+        Err(refusal) => {
+            if refusal.code != BEHIND {
+                take_back(node, performed).await;
+            }
+            return Err(refusal);
+        }
+    };
+    info!("{}: {}", plan.command.id, applied.message);
+    session.caller.changed(&mask_secrets(text));
+    for query in &applied.terminated {
+        node.persistent.await_end(&query.id).await;
+    }
+    let (cleaning, topics) = (Arc::clone(&plan), node.kafka.topics());
+    blocking(move || Ok(cleaning.clean_up(&topics).map_err(|error| error.prefixed("The source was dropped. "))?)).await?;
+    drop(turn);
+    for (queries, is_paused) in [(&applied.paused, true), (&applied.resumed, false)] {
+        for query in queries {
+            let _ = timeout(START_WAIT, node.persistent.await_pause(&query.id, is_paused)).await;
+        }
+    }
+    let mut warnings = plan.warnings.clone();
+    if let Some(query) = &applied.started {
+        warnings
+            .extend(node.persistent.await_start(query, START_WAIT).await.err().map(|error| format!("The query does not run yet: {error}")));
+    }
+    Ok(json!({
+        "@type": "currentStatus", "statementText": plan.command.statement, "commandId": plan.command.id,
+        "commandStatus": { "status": "SUCCESS", "message": applied.message, "queryId": applied.started.as_ref().map(|query| &query.id) },
+        "commandSequenceNumber": offset, "warnings": warnings.iter().map(|message| json!({ "message": message })).collect::<Value>(),
+    }))
+}
+
+enum Stored {
+    Needless(Arc<Plan>),
+    Counted { plan: Arc<Plan>, offset: i64, applied: Applied },
+}
+
+/// Plans and writes until the entry counts. `performed` gets the plans that have made something.
+async fn store(node: &Arc<Node>, text: &str, session: &Session, performed: &mut Vec<Performed>) -> Result<Stored> {
+    let deadline = Instant::now() + node.config.command_timeout;
+    while Instant::now() < deadline {
+        node.commands.catch_up().await?;
+        let (engine, follows) = {
+            let ledger = node.commands.ledger();
+            (ledger.engine.clone(), ledger.counted)
+        };
+        let (own, text, session) = (Arc::clone(node), text.to_owned(), session.clone());
+        let Some(attempt) = blocking(move || perform(&own, engine, &text, &session)).await? else {
+            sleep(OVERTAKEN_PAUSE).await;
+            continue;
+        };
+        let plan = Arc::clone(&attempt.plan);
+        if plan.is_empty() {
+            return Ok(Stored::Needless(plan));
+        }
+        performed.push(attempt);
+        if let Fate::Counted { offset, applied } =
+            node.commands.write(&plan.command.id, follows, Action::Command(Box::new(plan.command.clone()))).await?
+        {
+            return Ok(Stored::Counted { plan, offset, applied });
+        }
+    }
+    Err(Refusal::of_status(hyper::StatusCode::SERVICE_UNAVAILABLE, "Other servers kept writing statements first. Try again."))
+}
+
+/// Deletes the topics that were made for a statement that does not count, unless the statement that
+/// won uses them.
+async fn take_back(node: &Node, mut performed: Vec<Performed>) {
+    let declared = declared_topics(&node.view().engine);
+    performed.retain(|it| !it.created.is_empty() && !it.created.iter().any(|topic| declared.contains(topic)));
+    let topics = node.kafka.topics();
+    let _ = tokio::task::spawn_blocking(move || performed.iter().for_each(|it| it.plan.take_back(&topics))).await;
+}

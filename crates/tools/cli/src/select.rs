@@ -1,0 +1,213 @@
+//! Finds the topics that `--topic` selects.
+//!
+//! In Kafka the argument is always a regular expression, so `--delete --topic a.b` also deletes
+//! `axb`. Here, if a topic has exactly this name, only that topic is selected; otherwise the text
+//! is a pattern. For a change, a text that could be the name of a topic is never a pattern
+//! ([`to_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source: `TopicFilter.IncludeList`,
+//! `Topic.isInternal`.
+
+use crate::client::Admin;
+use crate::common::pattern::Pattern;
+use crate::common::topic_name;
+use crate::exit::Failure;
+use crate::protocol::error_code::ErrorCode;
+use crate::suggest;
+
+/// The properties of a topic that matter for the selection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    pub name: String,
+    pub internal: bool,
+}
+
+/// The result of a selection.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// Sorted and without duplicates.
+    pub names: Vec<String>,
+    /// The arguments that matched no topic.
+    pub missing: Vec<String>,
+    /// Whether some topics were selected by a pattern and not by name.
+    pub by_pattern: bool,
+}
+
+/// Selects topics from `all`. If `wanted` is empty, this selects all topics.
+pub fn select(all: &[Candidate], wanted: &[String], exclude_internal: bool, names_first: bool) -> Result<Selection, Failure> {
+    select_by(all, wanted, exclude_internal, if names_first { Names::First } else { Names::ArePatterns })
+}
+
+/// Selects topics to delete, alter or move. The dots of a legal name are only dots, so that a call
+/// for a topic that is gone does not hit its neighbour.
+pub fn to_change(all: &[Candidate], wanted: &[String], exclude_internal: bool) -> Result<Selection, Failure> {
+    select_by(all, wanted, exclude_internal, Names::AreNeverPatterns)
+}
+
+/// How a text is read that could be a name as well as a pattern.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    ArePatterns,
+    First,
+    AreNeverPatterns,
+}
+
+fn select_by(all: &[Candidate], wanted: &[String], exclude_internal: bool, rule: Names) -> Result<Selection, Failure> {
+    let allowed = |candidate: &&Candidate| !(exclude_internal && candidate.internal);
+    let mut selection = Selection::default();
+    if wanted.is_empty() {
+        selection.names = all.iter().filter(allowed).map(|candidate| candidate.name.clone()).collect();
+    }
+    for argument in wanted {
+        let found = match_one(all, argument, rule)?;
+        let names: Vec<&Candidate> = found.matches.into_iter().filter(allowed).collect();
+        // Kafka ignores an empty argument, so it is not reported as a missing topic.
+        if names.is_empty() && !argument.is_empty() {
+            selection.missing.push(argument.clone());
+        }
+        selection.by_pattern |= found.by_pattern && !names.is_empty();
+        selection.names.extend(names.into_iter().map(|candidate| candidate.name.clone()));
+    }
+    selection.names.sort();
+    selection.names.dedup();
+    Ok(selection)
+}
+
+struct Found<'a> {
+    matches: Vec<&'a Candidate>,
+    by_pattern: bool,
+}
+
+fn match_one<'a>(all: &'a [Candidate], argument: &str, rule: Names) -> Result<Found<'a>, Failure> {
+    let names_first = rule != Names::ArePatterns;
+    if names_first {
+        if let Some(exact) = all.iter().find(|candidate| candidate.name == argument) {
+            return Ok(Found { matches: vec![exact], by_pattern: false });
+        }
+        // If every item in a comma-separated list is the name of a topic, the list is not a
+        // pattern.
+        let parts: Option<Vec<&Candidate>> =
+            argument.split(',').map(|part| all.iter().find(|candidate| candidate.name == part.trim())).collect();
+        if let Some(matches) = parts {
+            return Ok(Found { matches, by_pattern: false });
+        }
+    }
+    let mut pattern = pattern_text(argument);
+    if rule == Names::AreNeverPatterns {
+        let literal = |part: &str| if topic_name::validate(part).is_ok() { part.replace('.', "\\.") } else { part.to_owned() };
+        pattern = pattern.split('|').map(literal).collect::<Vec<_>>().join("|");
+    }
+    let regex = Pattern::whole(&pattern).map_err(|error| match names_first {
+        true => Failure::new(format!("'{pattern}' is not a valid regular expression")).advise(error.to_string()),
+        false => Failure::new(format!("{pattern} is an invalid regex.")),
+    })?;
+    let mut matches: Vec<&Candidate> = Vec::new();
+    for candidate in all {
+        if regex.is_match(&candidate.name).map_err(|error| Failure::new(format!("'{pattern}' {error}")))? {
+            matches.push(candidate);
+        }
+    }
+    let by_pattern = !matches.iter().all(|candidate| candidate.name == argument);
+    Ok(Found { matches, by_pattern })
+}
+
+/// Returns the pattern as Kafka reads it: commas separate alternatives, and blanks and surrounding
+/// quotes are removed.
+fn pattern_text(argument: &str) -> String {
+    let text = argument.trim().replace(',', "|").replace(' ', "");
+    text.trim_matches(['"', '\'']).to_owned()
+}
+
+/// Returns the error for a topic that is not among `all`. It asks the broker by name, because ACLs
+/// hide topics from lists.
+pub async fn not_listed(admin: &Admin, name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
+    if !kafkas_words && is_hidden(admin, name).await {
+        return Failure::new(format!("not authorized to access topic '{name}'"));
+    }
+    does_not_exist(name, all, kafkas_words)
+}
+
+/// Returns whether the brokers refuse to say if this topic exists.
+pub async fn is_hidden(admin: &Admin, name: &str) -> bool {
+    topic_name::validate(name).is_ok()
+        && matches!(admin.describe_topics(&[name.to_owned()]).await.remove(name), Some(Err(error)) if error.is(ErrorCode::TopicAuthorizationFailed))
+}
+
+/// Returns the error for a topic that does not exist, either in Kafka's words or with the most
+/// similar name.
+fn does_not_exist(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
+    if kafkas_words {
+        return Failure::new(format!("Topic '{name}' does not exist as expected")).illegal_argument();
+    }
+    let failure = Failure::new(format!("topic '{name}' does not exist")).illegal_argument();
+    match suggest::closest(name, all.iter().map(|candidate| candidate.name.as_str())) {
+        Some(near) => failure.advise(format!("did you mean '{near}'?")),
+        None => failure,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn all() -> Vec<Candidate> {
+        ["__consumer_offsets", "a.b", "axb", "orders", "orders-eu"]
+            .map(|name| Candidate { name: name.into(), internal: name.starts_with("__") })
+            .into()
+    }
+
+    fn names(wanted: &[&str], names_first: bool) -> Vec<String> {
+        let wanted: Vec<String> = wanted.iter().map(ToString::to_string).collect();
+        select(&all(), &wanted, false, names_first).unwrap().names
+    }
+
+    #[test]
+    fn an_exact_name_goes_before_a_pattern() {
+        assert_eq!(names(&["a.b"], true), ["a.b"]);
+        assert_eq!(names(&["a.b"], false), ["a.b", "axb"]);
+        assert_eq!(names(&["a.b,orders"], true), ["a.b", "orders"]);
+        assert_eq!(names(&["a.b,orders.*"], true), ["a.b", "axb", "orders", "orders-eu"]);
+    }
+
+    #[test]
+    fn a_pattern_matches_whole_names() {
+        assert_eq!(names(&["order"], true), [""; 0]);
+        assert_eq!(names(&["orders.*|axb"], true), ["axb", "orders", "orders-eu"]);
+        assert_eq!(names(&["(?!__|orders).*"], true), ["a.b", "axb"]);
+        assert_eq!(names(&["orders", "axb", "orders"], true), ["axb", "orders"]);
+    }
+
+    #[test]
+    fn a_pattern_selects_what_it_does_in_java() {
+        for line in include_str!("../../../../tests/golden/regex/cases.jsonl").lines() {
+            let (regex, name, matches, ..): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
+            // Kafka rewrites commas and blanks before it compiles a pattern.
+            if pattern_text(&regex) == regex {
+                let selection = select(&[Candidate { name, internal: false }], &[regex], false, false).unwrap();
+                assert_eq!(selection.names.len(), usize::from(matches), "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn internal_topics_can_be_left_out() {
+        let selection = select(&all(), &[], true, true).unwrap();
+        assert_eq!(selection.names, ["a.b", "axb", "orders", "orders-eu"]);
+        let selection = select(&all(), &["__consumer_offsets".into()], true, true).unwrap();
+        assert_eq!(selection.missing, ["__consumer_offsets"]);
+    }
+
+    #[test]
+    fn what_is_missing_is_named_with_what_is_near() {
+        let selection = select(&all(), &["oders".into(), "axb".into()], false, true).unwrap();
+        assert_eq!((selection.names, selection.missing), (vec!["axb".to_owned()], vec!["oders".to_owned()]));
+        assert_eq!(does_not_exist("oders", &all(), false).to_string(), "topic 'oders' does not exist; did you mean 'orders'?");
+    }
+
+    #[test]
+    fn patterns_and_names_are_told_apart() {
+        assert!(select(&all(), &["orders.*".into()], false, true).unwrap().by_pattern);
+        assert!(!select(&all(), &["orders".into()], false, true).unwrap().by_pattern);
+        let message = |names_first| select(&all(), &["[a".into()], false, names_first).unwrap_err().to_string();
+        assert_eq!(message(false), "[a is an invalid regex.");
+        assert_eq!(message(true), "'[a' is not a valid regular expression; unclosed character class");
+    }
+}

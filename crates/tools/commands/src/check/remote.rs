@@ -1,0 +1,157 @@
+//! `ottla check --remote URL` downloads the segments in a bucket and reports what is wrong in them.
+//!
+//! Brokers may be using the bucket. So an unfinished upload is only a note, and a segment that is
+//! deleted during the check does not count.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::sync::Arc;
+
+use indicatif::ProgressBar;
+use ottla_record_tools::remote_options::{Remote, explained, no_segments};
+use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
+use ottla_wire::common::inert;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use crate::args::Options;
+use crate::exit::{Exit, Usage};
+use crate::output::{Format, print_json};
+use crate::session::{Session, runtime};
+
+const CONCURRENT_SEGMENTS: usize = 8;
+
+/// What the check has found in one partition.
+struct Checked<'a> {
+    /// There is at least one.
+    listed: &'a [ListedSegment],
+    history: Option<History>,
+    findings: Vec<String>,
+    notes: Vec<String>,
+}
+
+pub(super) fn run(session: &mut Session, options: &Options, remote: &Remote) -> anyhow::Result<Exit> {
+    options.conflict("remote", &["repair", "restore", "accept-loss", "config", "override"])?;
+    if !options.stray().is_empty() {
+        return Err(Usage::new("--remote takes no DIR; to check one topic, add --topic").into());
+    }
+    runtime()?.block_on(check(session, remote, options.value("topic")?))
+}
+
+async fn check(session: &mut Session, remote: &Remote, topic: Option<&str>) -> anyhow::Result<Exit> {
+    let storage = remote.open(session).await?;
+    let listed = session.with_progress("Listing the segments", storage.list(topic)).await.map_err(explained)?;
+    if listed.is_empty() {
+        return Err(no_segments(&storage, &topic.map(|topic| format!(" of the topic '{topic}'")).unwrap_or_default()));
+    }
+    let bar = super::bar_over(session, || listed.iter().map(|segment| segment.stored_bytes).sum());
+    let mut partitions = Vec::new();
+    for of_partition in listed.chunk_by(|one, other| (one.topic_id, one.partition) == (other.topic_id, other.partition)) {
+        partitions.push(check_partition(&storage, of_partition, &bar).await.map_err(explained)?);
+    }
+    bar.finish_and_clear();
+    print(session, &partitions, listed.iter().filter(|segment| segment.is_whole).count())?;
+    Ok(if partitions.iter().all(|checked| checked.findings.is_empty()) { Exit::SUCCESS } else { Exit::FAILURE })
+}
+
+/// Fails if the store does not answer, because that says nothing about the objects.
+async fn check_partition<'a>(storage: &RemoteStorage, listed: &'a [ListedSegment], bar: &ProgressBar) -> Result<Checked<'a>, RemoteError> {
+    let mut checked = Checked { listed, history: None, findings: Vec::new(), notes: Vec::new() };
+    let (turns, mut tasks) = (Arc::new(Semaphore::new(CONCURRENT_SEGMENTS)), Vec::new());
+    for segment in listed {
+        if segment.is_whole {
+            tasks.push((segment, tokio::spawn(check_segment(storage.clone(), segment.clone(), Arc::clone(&turns)))));
+        } else {
+            let (id, offset) = (segment.id, segment.start_offset);
+            checked.notes.push(format!("the segment {id} at offset {offset} lacks objects, as during an upload or a deletion"));
+        }
+    }
+    let (mut described, mut failures) = (Vec::new(), Vec::new());
+    for (segment, task) in tasks {
+        let (metadata, result) = task.await.expect("the check of a segment does not panic");
+        described.extend(metadata);
+        match result {
+            Ok(()) => {}
+            Err(error @ RemoteError::Unavailable(_)) => return Err(error),
+            Err(error) => failures.push((segment.id, error)),
+        }
+        bar.inc(segment.stored_bytes);
+    }
+    if failures.iter().any(|(_, error)| matches!(error, RemoteError::Missing { .. })) {
+        let now = storage.list_partition(&listed[0].topic, listed[0].topic_id, listed[0].partition).await?;
+        let left: BTreeSet<_> = now.iter().filter(|segment| segment.is_whole).map(|segment| segment.id).collect();
+        failures.retain(|(id, _)| left.contains(id));
+        described.retain(|segment: &SegmentMetadata| left.contains(&segment.id));
+    }
+    checked.findings.extend(failures.iter().map(|(_, error)| error.to_string()));
+    match check_history(storage, described, &mut checked).await {
+        Err(error @ RemoteError::Unavailable(_)) => return Err(error),
+        Err(error) if !checked.findings.contains(&error.to_string()) => checked.findings.push(error.to_string()),
+        _ => {}
+    }
+    Ok(checked)
+}
+
+async fn check_segment(
+    storage: RemoteStorage,
+    listed: ListedSegment,
+    turns: Arc<Semaphore>,
+) -> (Option<SegmentMetadata>, Result<(), RemoteError>) {
+    let _turn = turns.acquire().await;
+    // The boxes keep the tasks small that wait for their turn.
+    match Box::pin(storage.describe(&listed)).await {
+        Ok(segment) => {
+            let result = Box::pin(storage.verify(&segment)).await;
+            (Some(segment), result)
+        }
+        Err(error) => (None, Err(error)),
+    }
+}
+
+async fn check_history(storage: &RemoteStorage, segments: Vec<SegmentMetadata>, checked: &mut Checked<'_>) -> Result<(), RemoteError> {
+    checked.history = storage.history(segments).await?;
+    let Some(history) = &checked.history else { return Ok(()) };
+    checked.findings.extend(history.holes().iter().map(|hole| format!("no segment has the offsets {} to {}", hole.start, hole.end - 1)));
+    if !history.others.is_empty() {
+        let others = count(history.others.len(), "segment");
+        checked.notes.push(format!("the log does not need {others} (uploaded twice, expired, or from before an unclean election)"));
+    }
+    if let Some(txn) = storage.open_txns(history).await?.iter().find(|txn| txn.is_aborted.is_none()) {
+        checked.notes.push(format!("the bucket does not say yet how the transaction at offset {} ended", txn.first_offset));
+    }
+    Ok(())
+}
+
+fn print(session: &mut Session, partitions: &[Checked<'_>], segments: usize) -> anyhow::Result<()> {
+    if session.format() == Format::Json {
+        let partitions: Vec<Value> = partitions.iter().map(partition_json).collect();
+        return print_json(session, &json!({"segments": segments, "partitions": partitions}));
+    }
+    for checked in partitions {
+        let ListedSegment { topic, topic_id, partition, .. } = &checked.listed[0];
+        let offsets = checked.history.as_ref().map(|history| format!("{} to {}", history.start_offset(), history.end_offset() - 1));
+        writeln!(session.out, "{topic}-{partition} (topic id {topic_id}): offsets {}", offsets.as_deref().unwrap_or("unknown"))?;
+        for (kind, lines) in [("problem", &checked.findings), ("note", &checked.notes)] {
+            for line in lines {
+                writeln!(session.out, "  {kind}: {}", inert::line(line))?;
+            }
+        }
+    }
+    let findings: usize = partitions.iter().map(|checked| checked.findings.len()).sum();
+    let verdict = if findings == 0 { "nothing is wrong".to_owned() } else { count(findings, "finding") };
+    Ok(writeln!(session.out, "{}, {}: {verdict}", count(partitions.len(), "partition"), count(segments, "segment"))?)
+}
+
+fn partition_json(checked: &Checked<'_>) -> Value {
+    let (first, history) = (&checked.listed[0], checked.history.as_ref());
+    let bytes: u64 = checked.listed.iter().map(|segment| segment.stored_bytes).sum();
+    json!({
+        "topic": first.topic, "topicId": first.topic_id.to_string(), "partition": first.partition, "bytes": bytes,
+        "startOffset": history.map(History::start_offset), "endOffset": history.map(History::end_offset),
+        "findings": checked.findings, "notes": checked.notes,
+    })
+}
+
+fn count(n: usize, what: &str) -> String {
+    format!("{n} {what}{}", if n == 1 { "" } else { "s" })
+}

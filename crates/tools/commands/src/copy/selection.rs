@@ -1,0 +1,118 @@
+//! Chooses the topics of a copy that has several: by their names, or by regular expressions.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use ottla_tiered_storage::records::is_own_topic;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::args::Options;
+use crate::client::admin::Admin;
+use crate::common::pattern::{Pattern, PatternError};
+use crate::common::topic_name;
+use crate::exit::{Failure, Usage};
+use crate::session::Session;
+
+/// What the name of each file in a folder has after its topic.
+const SUFFIX: &str = ".ottla";
+
+pub(super) struct Selection {
+    /// If it is empty, the expressions choose among all topics.
+    named: BTreeSet<String>,
+    include: Option<Pattern>,
+    exclude: Option<Pattern>,
+}
+
+pub(super) fn file_of(dir: &Path, topic: &str) -> PathBuf {
+    dir.join(format!("{topic}{SUFFIX}"))
+}
+
+/// Each topic holds its journal or its file from the plan on. If this fails, the old limit stays.
+pub(super) fn allow_many_open_files() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+}
+
+/// Compiles a list of expressions. No topic has a comma in its name, so only that of a count such as
+/// `{1,3}` is meant as itself.
+fn any_of(list: &str) -> Result<Pattern, PatternError> {
+    let mut expression = String::new();
+    for part in list.split(',') {
+        let is_in_count = expression.rfind('{') > expression.rfind('}');
+        if !expression.is_empty() {
+            expression.push(if is_in_count { ',' } else { '|' });
+        }
+        expression.push_str(part.trim());
+    }
+    Pattern::whole(&expression)
+}
+
+impl Selection {
+    pub(super) fn new(options: &Options, named: &[&str]) -> Result<Selection, Usage> {
+        let pattern = |flag: &str| {
+            let pattern = options.value(flag)?.map(any_of).transpose();
+            pattern.map_err(|error| Usage(format!("--{flag} is not a regular expression: {error}")))
+        };
+        Ok(Selection { named: named.iter().map(ToString::to_string).collect(), include: pattern("include")?, exclude: pattern("exclude")? })
+    }
+
+    fn has(&self, topic: &str) -> anyhow::Result<bool> {
+        let matches = |pattern: &Option<Pattern>| pattern.as_ref().map(|pattern| pattern.is_match(topic)).transpose();
+        Ok(!topic_name::is_internal(topic) && matches(&self.include)? != Some(false) && matches(&self.exclude)? != Some(true))
+    }
+
+    /// Returns the chosen topics in the order of their names. `place` says where `all` are.
+    fn among(&self, all: BTreeSet<String>, place: &str) -> anyhow::Result<Vec<String>> {
+        let mut chosen = Vec::new();
+        for topic in if self.named.is_empty() { all } else { self.named.clone() } {
+            if self.has(&topic)? {
+                chosen.push(topic);
+            }
+        }
+        if chosen.is_empty() {
+            let advice =
+                if self.include.is_some() { "--include must match a whole name, as 'orders.*' does" } else { "nothing was changed" };
+            return Err(Failure::new(format!("{place} has no topic to copy")).advise(advice).into());
+        }
+        Ok(chosen)
+    }
+
+    pub(super) async fn in_cluster(&self, admin: &Admin, label: &str) -> anyhow::Result<Vec<String>> {
+        let listed = if self.named.is_empty() { admin.list_topics().await? } else { Vec::new() };
+        // The list of remote segments is true only of its own cluster.
+        self.among(
+            listed.into_iter().filter(|topic| !topic.is_internal && !is_own_topic(&topic.name)).map(|topic| topic.name).collect(),
+            label,
+        )
+    }
+
+    pub(super) fn in_folder(&self, session: &mut Session, dir: &Path) -> anyhow::Result<Vec<String>> {
+        let (unreadable, mut all) = (|| format!("cannot read {}", dir.display()), BTreeSet::new());
+        for entry in fs::read_dir(dir).with_context(unreadable)? {
+            let name = entry.with_context(unreadable)?.file_name().to_string_lossy().into_owned();
+            if let Some(topic) = name.strip_suffix(SUFFIX) {
+                all.insert(topic.to_owned());
+            } else if let Some(topic) = name.strip_suffix(".partial").and_then(|name| name.strip_suffix(SUFFIX))
+                && (self.named.is_empty() || self.named.contains(topic))
+                && self.has(topic)?
+            {
+                session.warn(format_args!("{name} is left out, because the copy that writes it has not finished"));
+            }
+        }
+        self.among(all, &dir.display().to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commas_part_expressions_except_in_a_count() {
+        let pattern = any_of("shop.a, shop.ab,t[0-9]{1,2},x").unwrap();
+        let matches = ["shop.a", "shop.ab", "t12", "x", "shop.abc", "t123"].map(|topic| pattern.is_match(topic).unwrap());
+        assert_eq!(matches, [true, true, true, true, false, false]);
+    }
+}

@@ -1,0 +1,106 @@
+//! Judges how far the bucket and the backup in it are behind, and why.
+
+use indicatif::HumanBytes;
+use ottla_tiered_storage::report::PartitionReport;
+
+use super::facts::{Broker, Facts, Upload};
+use super::report::{Check, Items, Status};
+use crate::counts::{counted, counted_with_commas};
+
+/// A segment that has waited this long is late, and so is a backup this long after its time.
+const LATE_MS: u64 = 300_000;
+/// A leader that tells only offsets is behind with more than these: the active segment, one that is
+/// being uploaded, and one that waits for the next round.
+const PENDING_SEGMENTS: i64 = 3;
+
+pub(super) fn judge(facts: &Facts) -> Check {
+    let mut check = Check::new("bucket");
+    let mut refusing = Items::of("broker");
+    for (id, report) in facts.tiers.iter().filter(|(_, report)| report.refused > 0) {
+        refusing.add(format_args!("{id} ({})", counted_with_commas(report.refused, "partition")));
+    }
+    let advice = "restart each with the other brokers' settings for tiered storage, or move those replicas away";
+    check.list(Status::Problem, "tieredPartitionRefused", refusing, "refusing tiered partitions", advice);
+    let advice = "their consumers wait; bring the store or the object back, or give its records up with 'kafka-delete-records'";
+    with_cause(&mut check, facts, |it| it.unreadable.as_ref(), Status::Problem, ["remoteReadFailing", "unreadable", advice]);
+    let advice = "the disks keep what is not uploaded, and may fill; the broker's log has more";
+    for (id, problem) in facts.tiers.iter().filter_map(|(id, report)| Some((id, report.problem.as_ref()?))) {
+        check.fail("bucketUnusable", format!("broker {id}: {problem}"), advice);
+    }
+    with_cause(&mut check, facts, |it| it.problem.as_ref(), Status::Warning, ["tieringFailing", "held up", advice]);
+    let advice = "look for an open transaction, a slow store, or a low remote.log.manager.copy.max.bytes.per.second";
+    check.list(Status::Warning, "uploadsBehind", behind(facts), "behind with uploads", advice);
+    let backup = backups(&mut check, facts);
+    for broker in facts.brokers.values() {
+        if let Broker::Running { disks, .. } = broker {
+            check.skip(disks.as_ref().err());
+        }
+    }
+    check.skip(facts.unlisted_topics.as_ref());
+    check.skip(facts.unlisted_uploads.as_ref());
+    let pending = facts.uploads.iter().map(|it| it.pending.unsigned_abs()).fold(0, u64::saturating_add);
+    check.summary =
+        format!("{} of {} not uploaded yet{backup}", counted_with_commas(pending, "record"), counted(facts.uploads.len(), "partition"));
+    check
+}
+
+/// Lists the replicas that have a `cause`. Most have the same one, so the message gives only the first.
+fn with_cause(
+    check: &mut Check,
+    facts: &Facts,
+    cause: fn(&PartitionReport) -> Option<&String>,
+    severity: Status,
+    texts: [&'static str; 3],
+) {
+    let ([kind, state, advice], mut items, mut first) = (texts, Items::of("replica"), None);
+    for (id, report) in &facts.tiers {
+        for (name, it) in report.partitions.iter().filter(|(_, it)| cause(it).is_some()) {
+            let pending =
+                it.sizes.filter(|_| it.stalled_ms > 0).map(|sizes| format!(" ({} not uploaded)", HumanBytes(sizes.pending_bytes)));
+            items.add(format_args!("{name} on broker {id}{}", pending.unwrap_or_default()));
+            first = first.or(cause(it));
+        }
+    }
+    check.list(severity, kind, items, state, advice);
+    if let (Some(first), Some(finding)) = (first, check.findings.last_mut()) {
+        finding.message = format!("{}; {first}", finding.message);
+    }
+}
+
+fn behind(facts: &Facts) -> Items {
+    let mut items = Items::of("partition");
+    for (name, it) in facts.tiers.values().flat_map(|report| &report.partitions).filter(|(_, it)| it.stalled_ms >= LATE_MS) {
+        items.add(format_args!("{name} ({}, for {} min)", HumanBytes(it.sizes.unwrap_or_default().pending_bytes), it.stalled_ms / 60_000));
+    }
+    for upload in facts.uploads.iter().filter(|it| !facts.tiers.contains_key(&it.leader)) {
+        let Upload { partition, local_bytes, local, pending, segment_bytes, .. } = upload;
+        let bytes = (*local_bytes as f64 * *pending as f64 / (*local).max(1) as f64) as i64;
+        if bytes > segment_bytes.saturating_mul(PENDING_SEGMENTS) {
+            items.add(format_args!("{partition} (about {})", HumanBytes(bytes.unsigned_abs())));
+        }
+    }
+    items
+}
+
+/// Returns the end of the summary.
+fn backups(check: &mut Check, facts: &Facts) -> String {
+    let mut oldest_s = None;
+    for (id, backup) in facts.tiers.iter().filter_map(|(id, report)| Some((id, report.backup.as_ref()?))) {
+        let behind_s = backup.behind_ms / 1000;
+        oldest_s = oldest_s.max(Some(behind_s));
+        if backup.problem.is_some() || backup.behind_ms > backup.interval_ms.saturating_add(LATE_MS) {
+            let cause = backup.problem.as_deref().unwrap_or("its round has not ended, or an open transaction holds a partition back");
+            let advice = "a restore would lack the changes since then; the broker's log has more";
+            check.warn("backupBehind", format!("the backup of broker {id} is {behind_s} s behind: {cause}"), advice);
+        }
+    }
+    let mut without = Items::of("broker");
+    for (id, broker) in facts.brokers.iter().filter(|_| oldest_s.is_some()) {
+        if matches!(broker, Broker::Running { disks: Ok(_), .. }) && facts.tiers.get(id).is_none_or(|report| report.backup.is_none()) {
+            without.add(format_args!("{id}"));
+        }
+    }
+    let advice = "a restore would lack the groups and compacted partitions that they lead; run ottla there with remote.backup.enable=true";
+    check.list(Status::Warning, "backupMissing", without, "without backups", advice);
+    oldest_s.map(|seconds| format!("; the backup is {seconds} s old")).unwrap_or_default()
+}

@@ -1,0 +1,199 @@
+//! What a cluster has told about itself at one moment, and what it has not told.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_log::internal::damage::report::DamageReport;
+use ottla_tiered_storage::report::TierReport;
+use ottla_security::tls::CertificateInfo;
+use ottla_wire::internal::service_report::ServiceReport;
+use serde_json::Value;
+
+use crate::common::topic_partition::TopicPartition;
+use crate::protocol::messages::describe_log_dirs_response::DescribeLogDirsTopic;
+use crate::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
+use crate::protocol::messages::metadata_response::MetadataResponsePartition;
+
+/// A voter that has not fetched for this long counts as dead. It is the default of
+/// `controller.quorum.fetch.timeout.ms`; a voter that runs fetches at least every 500 ms.
+pub(super) const SILENT_AFTER_MS: i64 = 2_000;
+/// A voter lags if it lacks committed records, and has not had the whole log for this long.
+const LAGS_AFTER_MS: i64 = 5_000;
+
+pub(super) struct Facts {
+    pub(super) now_ms: i64,
+    pub(super) cluster_id: Option<String>,
+    /// The registered brokers, and all others that have a replica.
+    pub(super) brokers: BTreeMap<i32, Broker>,
+    pub(super) racks: BTreeMap<i32, String>,
+    /// Why `brokers` may lack fenced brokers that have no replica.
+    pub(super) unlisted_brokers: Option<Gap>,
+    /// The damage that each broker knows of. Apache Kafka keeps no account of it.
+    pub(super) damage: BTreeMap<i32, DamageReport>,
+    /// The services of `ottla serve --with`. The nodes of `--nodes` all report the same ones.
+    pub(super) services: BTreeSet<ServiceReport>,
+    pub(super) quorum: Quorum,
+    pub(super) topics: Vec<Topic>,
+    /// Why `topics` may lack some.
+    pub(super) unlisted_topics: Option<Gap>,
+    /// The replicas that moves are adding, by topic and partition.
+    pub(super) adding: Known<Adding>,
+    /// The status of the controller's balancer, or null.
+    pub(super) balancer: Value,
+    /// The partition of each hanging transaction.
+    pub(super) hanging: Vec<TopicPartition>,
+    /// Why `hanging` may lack some.
+    pub(super) unlisted_hanging: Option<Gap>,
+    /// What the brokers that have a bucket, or need one, tell of it. Apache Kafka tells nothing.
+    pub(super) tiers: BTreeMap<i32, TierReport>,
+    pub(super) uploads: Vec<Upload>,
+    /// Why `uploads` may lack some.
+    pub(super) unlisted_uploads: Option<Gap>,
+}
+
+/// A tiered partition on its leader.
+pub(super) struct Upload {
+    pub(super) partition: TopicPartition,
+    pub(super) leader: i32,
+    pub(super) segment_bytes: i64,
+    pub(super) local_bytes: i64,
+    /// The number of offsets on the disk, and how many of them the bucket lacks.
+    pub(super) local: i64,
+    pub(super) pending: i64,
+}
+
+pub(super) type Adding = BTreeMap<String, BTreeMap<i32, Vec<i32>>>;
+
+impl Facts {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = (&Topic, &MetadataResponsePartition)> {
+        self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
+    }
+
+    pub(super) fn answers(&self, broker: i32) -> bool {
+        matches!(self.brokers.get(&broker), Some(Broker::Running { .. }))
+    }
+
+    pub(super) fn is_damaged(&self, broker: i32, partition: &str) -> bool {
+        self.damage.get(&broker).is_some_and(|damage| damage.damaged.iter().any(|it| it.partition == partition))
+    }
+
+    /// Returns the replicas that are in the ISR and answer. The ISR alone is not enough: a dead
+    /// broker stays in it for some seconds, and for ever if the quorum has no leader.
+    pub(super) fn in_sync<'a>(&'a self, partition: &'a MetadataResponsePartition) -> impl Iterator<Item = i32> {
+        partition.isr_nodes.iter().copied().filter(move |id| self.answers(*id) && !partition.offline_replicas.contains(id))
+    }
+}
+
+/// Why something could not be checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Gap {
+    /// A clause that follows "because".
+    pub(super) reason: String,
+    /// Whether another look may succeed. A missing right or an old version stays.
+    pub(super) may_pass: bool,
+}
+
+pub(super) type Known<T> = Result<T, Gap>;
+
+impl Gap {
+    pub(super) fn lasting(reason: impl Into<String>) -> Gap {
+        Gap { reason: reason.into(), may_pass: false }
+    }
+
+    pub(super) fn passing(reason: impl Into<String>) -> Gap {
+        Gap { reason: reason.into(), may_pass: true }
+    }
+}
+
+pub(super) enum Broker {
+    Running {
+        disks: Known<Vec<Disk>>,
+        /// `None` on a listener without TLS.
+        certificates: Option<Known<Vec<CertificateInfo>>>,
+    },
+    /// The cluster counts on it, but it does not answer or has no address on this listener.
+    Unreachable(Unreachable),
+    /// It is fenced, or has replicas without being registered.
+    Fenced,
+}
+
+#[derive(Default)]
+pub(super) struct Unreachable {
+    pub(super) reason: String,
+    /// Whether the TLS handshake has failed because a certificate has expired.
+    pub(super) has_expired: bool,
+    /// The next step, if the cause is known.
+    pub(super) advice: Option<String>,
+}
+
+/// A log directory.
+pub(super) struct Disk {
+    pub(super) path: String,
+    pub(super) is_offline: bool,
+    /// Negative if the broker does not report it, as is `usable_bytes`.
+    pub(super) total_bytes: i64,
+    pub(super) usable_bytes: i64,
+    pub(super) is_cordoned: bool,
+    /// The replicas that it holds.
+    pub(super) topics: Vec<DescribeLogDirsTopic>,
+}
+
+pub(super) struct Topic {
+    pub(super) name: String,
+    pub(super) min_isr: Known<usize>,
+    pub(super) partitions: Vec<MetadataResponsePartition>,
+}
+
+impl Topic {
+    /// Returns how many replicas a write with `acks=all` needs. As in Kafka, that is never more
+    /// than the partition has.
+    pub(super) fn needed(&self, partition: &MetadataResponsePartition) -> Result<usize, &Gap> {
+        self.min_isr.as_ref().map(|min_isr| partition.replica_nodes.len().min(*min_isr))
+    }
+}
+
+pub(super) enum Quorum {
+    Led(Leader),
+    /// No leader has answered, for this reason.
+    Leaderless(String),
+    Unknown(Gap),
+}
+
+/// The quorum as its leader sees it.
+pub(super) struct Leader {
+    /// The leader's clock, which also gave the times of the voters.
+    pub(super) now_ms: i64,
+    pub(super) log: PartitionData,
+}
+
+impl Quorum {
+    /// Reads an answer to DescribeQuorum that has no error.
+    pub(super) fn of(log: PartitionData) -> Quorum {
+        // A node that is not the leader may name one, but does not know where its log ends.
+        let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id && voter.log_end_offset >= 0);
+        match leader.map(|leader| leader.last_fetch_timestamp) {
+            None => Quorum::Leaderless("none is elected".to_owned()),
+            Some(now_ms) if now_ms < 0 => Quorum::Unknown(Gap::lasting("Kafka before 3.3 does not tell when a voter has fetched")),
+            Some(now_ms) => Quorum::Led(Leader { now_ms, log }),
+        }
+    }
+}
+
+impl Leader {
+    pub(super) fn majority(&self) -> usize {
+        self.log.current_voters.len() / 2 + 1
+    }
+
+    pub(super) fn is_silent(&self, voter: &ReplicaState) -> bool {
+        self.now_ms.saturating_sub(voter.last_fetch_timestamp) > SILENT_AFTER_MS
+    }
+
+    pub(super) fn lags(&self, voter: &ReplicaState) -> bool {
+        voter.log_end_offset < self.log.high_watermark && self.now_ms.saturating_sub(voter.last_caught_up_timestamp) > LAGS_AFTER_MS
+    }
+
+    /// Returns where the node's copy of the metadata log ends, if the node fetches that log.
+    pub(super) fn log_end_offset(&self, node: i32) -> Option<i64> {
+        let replicas = self.log.current_voters.iter().chain(&self.log.observers);
+        replicas.filter(|replica| replica.replica_id == node).map(|replica| replica.log_end_offset).max()
+    }
+}

@@ -1,0 +1,440 @@
+//! Asks a cluster for the [`Facts`].
+//!
+//! Invariant: all brokers are asked at the same time, so silent nodes and a quorum without a leader
+//! cost the time limit once. Invariant: only one broker is asked for all partitions; the others are
+//! asked for their own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_cli::advertised;
+use ottla_log::internal::damage::report::{self, DamageReport};
+use ottla_tiered_storage::records::METADATA_TOPIC;
+use ottla_tiered_storage::report::TierReport;
+use ottla_security::tls::{CertificateInfo, ClientTls};
+use ottla_security::transport::TlsStream;
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::service_report::{self, ServiceReport};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unreachable};
+use super::request::{BATCH, LACKS_RIGHT, UNUSED_NAME, accepted, ask, topic_configs};
+use super::{hanging, uploads};
+use crate::client::conn::{AuthenticationError, Connection, ConnectionOptions, Credentials, RequestError};
+use crate::client::{ClientConfig, ClientError, Cluster};
+use crate::common::clock::{Clock, SystemClock};
+use crate::common::topic_name::CLUSTER_METADATA;
+use crate::common::topic_partition::TopicPartition;
+use crate::exit::Failure;
+use crate::moves::balancer_status;
+use crate::protocol::error_code::ErrorCode;
+use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use crate::protocol::messages::metadata_request::MetadataRequestTopic;
+use crate::protocol::messages::{
+    DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest, MetadataRequest,
+    MetadataResponse,
+};
+
+const CLIENT_ID: &str = "ottla-health";
+const DESCRIBE_CLUSTER: &str = "Describe on the cluster";
+
+/// Returns the facts, or why no broker answers. The outer error is one that waiting cannot mend,
+/// such as a wrong password. Without `is_whole`, the facts lack transactions, uploads and the
+/// balancer.
+pub(super) async fn facts(config: &ClientConfig, limit: Duration, is_whole: bool) -> anyhow::Result<Result<Facts, Unreachable>> {
+    let cluster = match Cluster::connect(config, CLIENT_ID).await {
+        Ok(cluster) => cluster,
+        Err(error) => {
+            let unreachable = unreachable(&error);
+            let is_mistake = error.is_unsupported_version() || (error.authentication().is_some() && !unreachable.has_expired);
+            return if is_mistake { Err(error.into()) } else { Ok(Err(unreachable)) };
+        }
+    };
+    cluster.close();
+    if cluster.is_of_controllers() {
+        return Err(Failure::new("controllers do not describe partitions").advise("give brokers with --bootstrap-server").into());
+    }
+    let options = ConnectionOptions { setup_timeout: limit, request_timeout: limit, ..ConnectionOptions::new(config, CLIENT_ID) };
+    let route = |host: &str, port: i32| Route {
+        cluster: cluster.clone(),
+        host: host.to_owned(),
+        port,
+        options: options.clone(),
+        credentials: config.credentials().clone(),
+    };
+
+    let routes: Vec<(i32, Route)> = cluster.metadata().brokers.values().map(|it| (it.id, route(&it.host, it.port))).collect();
+    let mut visits = Visits::default();
+    let (quorum, ()) = tokio::join!(quorum(&routes), visits.add(&routes));
+    let (source, metadata) = match visits.newest_metadata(&quorum).await {
+        Ok(found) => found,
+        Err(unreachable) => {
+            let problem = ottla_client::internal::reachability(&cluster).diagnosis();
+            return Ok(Err(Unreachable { advice: problem.map(|it| advertised::explain(&it, advertised::FLAG)), ..unreachable }));
+        }
+    };
+    // The bootstrap server may have had older metadata.
+    let running: BTreeSet<i32> = metadata.brokers.iter().map(|it| it.node_id).collect_set();
+    visits.brokers.retain(|id, _| running.contains(id));
+    visits.connections.retain(|id, _| running.contains(id));
+    let unvisited = metadata.brokers.iter().filter(|it| !visits.brokers.contains_key(&it.node_id));
+    let routes: Vec<(i32, Route)> = unvisited.map(|it| (it.node_id, route(&it.host, it.port))).collect();
+    visits.add(&routes).await;
+
+    let Visits { mut brokers, connections, mut stored_topics, damage, services, tiers, sizes } = visits;
+    let fenced = fenced_brokers(&source).await;
+    brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
+    // A broker that lacks this listener is in no list of brokers, and yet it may serve. One in an
+    // ISR is fenced only if it is the last there, and then the list of fenced brokers has it.
+    for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
+        if fenced.is_ok() || partition.isr_nodes.len() > 1 {
+            for id in &partition.isr_nodes {
+                brokers.entry(*id).or_insert_with(without_address);
+            }
+        }
+    }
+    let mut topics = Vec::new();
+    let mut unlisted_topics = None;
+    for topic in metadata.topics {
+        let name = topic.name.unwrap_or_default();
+        stored_topics.remove(&name);
+        for id in topic.partitions.iter().flat_map(|partition| &partition.replica_nodes) {
+            brokers.entry(*id).or_insert(Broker::Fenced);
+        }
+        match accepted(topic.error_code, "Describe on some topics") {
+            Err(gap) if topic.partitions.is_empty() => unlisted_topics = Some(gap),
+            _ => topics.push((name, topic.partitions)),
+        }
+    }
+    if !brokers.values().all(|broker| matches!(broker, Broker::Running { disks: Ok(_), .. })) {
+        stored_topics.insert(UNUSED_NAME.to_owned());
+    }
+    let unlisted_topics = none_is_hidden(&source, stored_topics).await.err().or(unlisted_topics);
+    let names: Vec<&str> = topics.iter().map(|(name, _)| name.as_str()).collect();
+    let min_isrs = largest_min_isrs(&source, &connections, &names).await;
+    let topics = topics.into_iter().zip(min_isrs).map(|((name, partitions), min_isr)| Topic { name, min_isr, partitions });
+
+    let mut facts = Facts {
+        now_ms: SystemClock::new().now_ms(),
+        cluster_id: metadata.cluster_id,
+        brokers,
+        racks: metadata.brokers.into_iter().filter_map(|it| Some((it.node_id, it.rack?))).collect_map(),
+        unlisted_brokers: fenced.err(),
+        damage,
+        services,
+        quorum,
+        topics: topics.collect(),
+        unlisted_topics,
+        adding: Ok(Adding::new()),
+        balancer: Value::Null,
+        hanging: Vec::new(),
+        unlisted_hanging: None,
+        tiers,
+        uploads: Vec::new(),
+        unlisted_uploads: None,
+    };
+    if is_whole {
+        let (found, gap) = hanging::find(&connections, &facts).await;
+        (facts.hanging, facts.unlisted_hanging) = (found, gap);
+        if !facts.tiers.is_empty() || facts.topics.iter().any(|topic| topic.name == METADATA_TOPIC) {
+            (facts.uploads, facts.unlisted_uploads) = uploads::find(&source, &connections, &facts, &sizes).await;
+        }
+    }
+    // This comes last, because a request that the controller leaves unanswered ends the connection.
+    if facts.partitions().any(|(_, partition)| partition.isr_nodes.len() < partition.replica_nodes.len()) {
+        facts.adding = match facts.quorum {
+            Quorum::Leaderless(_) => Err(Gap::passing("only the quorum's leader knows which replicas are being moved")),
+            Quorum::Led(_) => adding_replicas(&source).await,
+            // With ZooKeeper, only the broker that is the controller answers.
+            Quorum::Unknown(_) => adding_replicas(connections.get(&metadata.controller_id).unwrap_or(&source)).await,
+        };
+    }
+    if is_whole && matches!(facts.quorum, Quorum::Led(_)) {
+        facts.balancer = ask(&source, &balancer_status::request()).await.ok().and_then(|it| balancer_status::in_response(&it)).into();
+    }
+    Ok(Ok(facts))
+}
+
+fn unreachable(error: &ClientError) -> Unreachable {
+    let has_expired = matches!(error.authentication(), Some(AuthenticationError::Tls(cause)) if cause.contains("expired"));
+    Unreachable { reason: error.to_string(), has_expired, advice: None }
+}
+
+fn without_address() -> Broker {
+    Broker::Unreachable(Unreachable { reason: "it has no address on this listener".to_owned(), ..Default::default() })
+}
+
+/// All that a task needs to connect to one broker.
+#[derive(Clone)]
+struct Route {
+    cluster: Cluster,
+    host: String,
+    port: i32,
+    options: ConnectionOptions,
+    credentials: Credentials,
+}
+
+impl Route {
+    async fn connect(&self) -> Result<Connection, Unreachable> {
+        let Ok(port) = u16::try_from(self.port) else {
+            return Err(Unreachable { reason: format!("it advertises the port {}", self.port), ..Default::default() });
+        };
+        let connected = ottla_client::internal::connect(&self.cluster, (&self.host, port), &self.options, &self.credentials).await;
+        connected.map_err(|failures| unreachable(&ClientError::Connect(failures)))
+    }
+
+    /// Does one more handshake, because a connection does not keep the certificates.
+    async fn certificates(&self, connection: &Connection, tls: &ClientTls) -> Known<Vec<CertificateInfo>> {
+        let handshake = async { TlsStream::connect(TcpStream::connect(connection.peer()).await?, &self.host, tls).await };
+        match tokio::time::timeout(self.options.setup_timeout, handshake).await {
+            Ok(Ok(stream)) => Ok(ottla_security::internal::certificates(&stream, tls)),
+            Ok(Err(error)) => Err(Gap::passing(format!("a handshake with {} failed: {error}", connection.peer()))),
+            Err(_) => Err(Gap::passing(format!("{} did not finish a handshake in time", connection.peer()))),
+        }
+    }
+
+    /// Returns the connection, what the broker tells about itself, and what its disks hold.
+    async fn visit(&self) -> Result<(Connection, Broker, Stored), Unreachable> {
+        let connection = self.connect().await?;
+        let certificates = match self.credentials.tls() {
+            Some(tls) => Some(self.certificates(&connection, tls).await),
+            None => None,
+        };
+        let mut stored = Stored::default();
+        let disks = disks(&connection, &mut stored).await;
+        Ok((connection, Broker::Running { disks, certificates }, stored))
+    }
+}
+
+/// What one broker's disks hold.
+#[derive(Default)]
+struct Stored {
+    topics: Vec<String>,
+    damage: DamageReport,
+    services: Vec<ServiceReport>,
+    tiers: Option<TierReport>,
+    sizes: BTreeMap<TopicPartition, i64>,
+}
+
+/// What the brokers have told about themselves.
+#[derive(Default)]
+struct Visits {
+    brokers: BTreeMap<i32, Broker>,
+    connections: BTreeMap<i32, Connection>,
+    /// The topics in the log directories. A broker names them even if the user may not see them.
+    stored_topics: BTreeSet<String>,
+    damage: BTreeMap<i32, DamageReport>,
+    services: BTreeSet<ServiceReport>,
+    tiers: BTreeMap<i32, TierReport>,
+    sizes: BTreeMap<i32, BTreeMap<TopicPartition, i64>>,
+}
+
+impl Visits {
+    async fn add(&mut self, routes: &[(i32, Route)]) {
+        let mut tasks = JoinSet::new();
+        for (id, route) in routes {
+            let (id, route) = (*id, route.clone());
+            tasks.spawn(async move { (id, route.visit().await) });
+        }
+        for (id, outcome) in tasks.join_all().await {
+            let broker = match outcome {
+                Ok((connection, broker, stored)) => {
+                    self.connections.insert(id, connection);
+                    self.stored_topics.extend(stored.topics);
+                    self.damage.insert(id, stored.damage);
+                    self.services.extend(stored.services);
+                    self.tiers.extend(stored.tiers.map(|report| (id, report)));
+                    self.sizes.insert(id, stored.sizes);
+                    broker
+                }
+                Err(unreachable) => Broker::Unreachable(unreachable),
+            };
+            self.brokers.insert(id, broker);
+        }
+    }
+
+    /// Fetches all topics from the broker that has read most of the metadata log, because one that
+    /// is cut off from the controller would describe the past. Also returns that connection.
+    async fn newest_metadata(&mut self, quorum: &Quorum) -> Result<(Connection, MetadataResponse), Unreachable> {
+        let progress = |id: i32| if let Quorum::Led(leader) = quorum { leader.log_end_offset(id) } else { None };
+        let open = self.connections.iter().filter(|(_, connection)| !connection.is_closed());
+        let Some(source) = open.max_by_key(|(id, _)| progress(**id)).map(|(_, connection)| connection.clone()) else {
+            return Err(match self.brokers.pop_first() {
+                Some((_, Broker::Unreachable(unreachable))) => unreachable,
+                _ => {
+                    Unreachable { reason: "the brokers accept connections, but leave requests unanswered".to_owned(), ..Default::default() }
+                }
+            });
+        };
+        // In version 0 an empty list means all topics.
+        let topics = (source.version_of::<MetadataRequest>() == Ok(0)).then(Vec::new);
+        let request = MetadataRequest { topics, ..Default::default() };
+        let answer = ask(&source, &request).await.and_then(|it| accepted(it.error_code, DESCRIBE_CLUSTER).map(|()| it));
+        match answer {
+            Ok(metadata) if !metadata.brokers.is_empty() => Ok((source, metadata)),
+            Ok(_) => Err(Unreachable { reason: format!("{} knows no broker that serves", source.peer()), ..Default::default() }),
+            Err(gap) => Err(Unreachable { reason: gap.reason, ..Default::default() }),
+        }
+    }
+}
+
+/// Returns a broker's log directories, and adds what they hold to `stored`.
+async fn disks(connection: &Connection, stored: &mut Stored) -> Known<Vec<Disk>> {
+    let has_tagged_fields = connection.version_of::<DescribeLogDirsRequest>().is_ok_and(|version| version >= 2);
+    let mut unknown_tagged_fields = Default::default();
+    if has_tagged_fields {
+        unknown_tagged_fields = report::request();
+        ottla_tiered_storage::report::request(&mut unknown_tagged_fields);
+    }
+    let response = ask(connection, &DescribeLogDirsRequest { topics: None, unknown_tagged_fields }).await?;
+    stored.damage = DamageReport::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
+    stored.services = service_report::from_fields(&response.unknown_tagged_fields);
+    stored.tiers = TierReport::from_fields(&response.unknown_tagged_fields);
+    // Before version 3 a refusal has no error code, and only lists nothing.
+    let is_refused = response.error_code == 0 && response.results.is_empty();
+    accepted(if is_refused { ErrorCode::ClusterAuthorizationFailed.code() } else { response.error_code }, DESCRIBE_CLUSTER)?;
+    let mut disks = Vec::new();
+    for it in response.results {
+        for topic in &it.topics {
+            let current = topic.partitions.iter().filter(|it| !it.is_future_key);
+            stored.sizes.extend(current.map(|it| (TopicPartition::new(topic.name.as_str(), it.partition_index), it.partition_size)));
+            stored.topics.push(topic.name.clone());
+        }
+        disks.push(Disk {
+            path: it.log_dir,
+            is_offline: it.error_code != 0,
+            total_bytes: it.total_bytes,
+            usable_bytes: it.usable_bytes,
+            is_cordoned: it.is_cordoned,
+            topics: it.topics,
+        });
+    }
+    Ok(disks)
+}
+
+/// Asks every broker, because some may be cut off from the leader, and returns the best answer.
+/// This needs connections of its own: without a leader a broker holds the request back.
+async fn quorum(routes: &[(i32, Route)]) -> Quorum {
+    let mut tasks = JoinSet::new();
+    for (_, route) in routes {
+        let route = route.clone();
+        tasks.spawn(async move { quorum_at(&route).await.unwrap_or_else(Quorum::Unknown) });
+    }
+    let best = tasks.join_all().await.into_iter().max_by_key(|quorum| match quorum {
+        Quorum::Led(leader) => (3, leader.log.leader_epoch),
+        Quorum::Unknown(gap) if !gap.may_pass => (2, 0),
+        Quorum::Leaderless(_) => (1, 0),
+        Quorum::Unknown(_) => (0, 0),
+    });
+    best.unwrap_or_else(|| Quorum::Unknown(Gap::passing("no broker answers")))
+}
+
+async fn quorum_at(route: &Route) -> Known<Quorum> {
+    let connection = route.connect().await.map_err(|unreachable| Gap::passing(unreachable.reason))?;
+    let partitions = vec![PartitionData::default()];
+    let topics = vec![TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions, ..Default::default() }];
+    let response = match connection.send(&DescribeQuorumRequest { topics, ..Default::default() }).await {
+        Ok(response) => response,
+        Err(RequestError::TimedOut { timeout, .. }) => {
+            return Ok(Quorum::Leaderless(format!("none answered within {} ms", timeout.as_millis())));
+        }
+        Err(error) if error.is_unsupported_version() => {
+            return Err(Gap::lasting("the brokers do not serve DescribeQuorum; they may use ZooKeeper"));
+        }
+        Err(error) => return Err(Gap::passing(error.to_string())),
+    };
+    let log = response.topics.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
+    match accepted(response.error_code, DESCRIBE_CLUSTER).and_then(|()| accepted(log.error_code, DESCRIBE_CLUSTER)) {
+        Ok(()) => Ok(Quorum::of(log)),
+        Err(gap) if gap.may_pass => Ok(Quorum::Leaderless(gap.reason)),
+        Err(gap) => Err(gap),
+    }
+}
+
+async fn fenced_brokers(source: &Connection) -> Known<Vec<i32>> {
+    if !source.version_of::<DescribeClusterRequest>().is_ok_and(|version| version >= 2) {
+        return Err(Gap::lasting("Kafka before 4.0 does not list a fenced broker that has no replicas"));
+    }
+    let response = ask(source, &DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() }).await?;
+    accepted(response.error_code, DESCRIBE_CLUSTER)?;
+    Ok(response.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id).collect())
+}
+
+/// Asks for topics that the list of all topics lacks. That list silently omits what the user may
+/// not describe, while a request by name is refused.
+async fn none_is_hidden(source: &Connection, names: BTreeSet<String>) -> Known<()> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let topics = names.into_iter().take(BATCH).map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
+    // A version that would create the topics cannot carry this request, so it is not sent.
+    let request = MetadataRequest { topics: Some(topics.collect()), allow_auto_topic_creation: false, ..Default::default() };
+    let denied = ErrorCode::TopicAuthorizationFailed.code();
+    if ask(source, &request).await?.topics.iter().any(|topic| topic.error_code == denied) {
+        return Err(Gap::lasting(format!("{LACKS_RIGHT} Describe on some topics")));
+    }
+    Ok(())
+}
+
+/// A topic's `min.insync.replicas` on one broker.
+#[derive(Clone, Copy)]
+struct MinIsr {
+    replicas: usize,
+    /// Whether the topic has no value of its own, and so takes the broker's.
+    is_inherited: bool,
+}
+
+/// Returns `min.insync.replicas` of each topic, in the order of `names`. Without ELR the brokers'
+/// values may differ, and any replica may become the leader, so the largest counts.
+async fn largest_min_isrs(source: &Connection, connections: &BTreeMap<i32, Connection>, names: &[&str]) -> Vec<Known<usize>> {
+    let told = min_isrs(source, names).await;
+    let mut of_brokers: Known<usize> = Ok(0);
+    // One topic that inherits shows a broker's value for all of them.
+    let heir = told.iter().position(|it| matches!(it, Ok(MinIsr { is_inherited: true, .. })));
+    if let Some(heir) = heir {
+        for connection in connections.values() {
+            if connection.is_closed() {
+                continue;
+            }
+            for other in min_isrs(connection, &names[heir..=heir]).await {
+                of_brokers = of_brokers.and_then(|largest| other.map(|it| largest.max(it.replicas)));
+            }
+        }
+    }
+    let mut values = Vec::new();
+    for min_isr in told {
+        values.push(match min_isr {
+            Ok(MinIsr { replicas, is_inherited: true }) => of_brokers.clone().map(|largest| largest.max(replicas)),
+            own => own.map(|it| it.replicas),
+        });
+    }
+    values
+}
+
+/// Returns what one broker tells of each topic, in the order of `names`.
+async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Known<MinIsr>> {
+    const KEY: &str = "min.insync.replicas";
+    const DYNAMIC_TOPIC_CONFIG: i8 = 1;
+    let mut values = Vec::new();
+    for configs in topic_configs(source, names, &[KEY]).await {
+        values.push(configs.and_then(|configs| {
+            let config = configs.iter().find(|config| config.name == KEY);
+            let value = config.and_then(|config| config.value.as_deref()?.parse::<usize>().ok());
+            let is_inherited = config.is_some_and(|config| config.config_source != DYNAMIC_TOPIC_CONFIG);
+            value.map(|replicas| MinIsr { replicas, is_inherited }).ok_or_else(|| Gap::lasting(format!("the brokers do not tell {KEY}")))
+        }));
+    }
+    values
+}
+
+async fn adding_replicas(controller: &Connection) -> Known<Adding> {
+    let response = ask(controller, &ListPartitionReassignmentsRequest::default()).await?;
+    accepted(response.error_code, "Describe on the cluster, to see which replicas are being moved")?;
+    let mut adding = Adding::new();
+    for topic in response.topics {
+        adding.insert(topic.name, topic.partitions.into_iter().map(|it| (it.partition_index, it.adding_replicas)).collect_map());
+    }
+    Ok(adding)
+}

@@ -1,0 +1,204 @@
+//! Restores nodes of a cluster into empty directories, in place of `kafka-storage format`.
+
+use std::path::PathBuf;
+
+use ottla_tiered_storage::backup::Store;
+use ottla_tiered_storage::backup::install::{self, Claim, Found};
+use ottla_tiered_storage::backup::plan::{Plan, Request};
+use ottla_tiered_storage::backup::unknown::AddedTopic;
+
+use super::nodes::Target;
+use super::report::Report;
+use crate::args::Options;
+use crate::common::clock::SystemClock;
+use crate::common::inert::shell_word;
+use crate::common::random::Random;
+use crate::common::uuid::Uuid;
+use crate::counts::counted;
+use crate::exit::{Exit, Failure, Usage};
+use crate::metadata::record::VersionedRecord;
+use crate::session::Session;
+use crate::storage::scram;
+use crate::time::utc_text;
+
+const OLD_AFTER_MS: i64 = 24 * 3_600_000;
+const OF_EARLIER_RELEASE: &str = "this restore was started by an older release, which did not save the retention settings; start the brokers with the original \
+     settings, or with log.retention.ms=-1";
+
+pub(super) async fn run(session: &mut Session, options: &Options, store: &Store, target: &Target) -> anyhow::Result<Exit> {
+    let (is_dry, is_copy) = (options.has("dry-run"), options.has("read-only"));
+    let dirs: Vec<&PathBuf> = target.nodes.iter().flat_map(|node| node.dirs()).collect();
+    let found = match install::inspect(&dirs) {
+        Err(error) if is_dry => {
+            session.warn(error);
+            Found::Nothing
+        }
+        found => found?,
+    };
+    let cluster_id = cluster_id(options, target, &found)?;
+    // All voters must come to the same salts.
+    let mut random = Random::new(cluster_id.halves().0.cast_unsigned());
+    let users = options.values("add-scram").into_iter().map(|user| Ok(VersionedRecord::new(scram::parse(user, &mut random)?, 0)));
+    let users = users.collect::<Result<Vec<_>, Failure>>()?;
+    let request = Request {
+        cluster_id: cluster_id.to_string(),
+        of_cluster: options.value("of-cluster")?.map(str::to_owned),
+        brokers: target.brokers.clone(),
+        reading: super::reading(options),
+        keeps_expired: options.has("keep-expired"),
+        has_properties: options.has("config"),
+        added_topics: options.values("add-topic").into_iter().map(added_topic).collect::<Result<_, _>>()?,
+        now_ms: SystemClock::shared().now_ms(),
+    };
+    let begun = Plan::load(store, &request.cluster_id).await?;
+    let is_new = begun.is_none();
+    let mut plan = match begun {
+        Some(plan) => plan,
+        None => session.with_progress("Reading the bucket", Plan::make(store, &request)).await?,
+    };
+    check(store, &plan, &request, target).await?;
+    match check_retention(options, &plan, target) {
+        Err(error) if is_dry => session.warn(error),
+        checked => checked?,
+    }
+    if plan.retention.is_none() {
+        session.warn(OF_EARLIER_RELEASE);
+    }
+    if is_new && !request.keeps_expired && request.now_ms.saturating_sub(plan.metadata.time_ms) > OLD_AFTER_MS {
+        session.warn("the backup is more than a day old, and the cluster will delete what has expired since; --keep-expired prevents that");
+    }
+    if is_dry {
+        if !is_new {
+            session.with_progress("Reading the bucket", plan.check_backups(store)).await?;
+        }
+        return Report::of_cluster(&plan, true).print(session);
+    }
+    if is_new && !is_copy && !session.confirm(&question(&plan), true)? {
+        return Ok(Exit::FAILURE);
+    }
+    if found == Found::Whole(plan.cluster_id.clone()) && !is_new {
+        install::remove_marks(&dirs)?;
+    } else {
+        // A directory that cannot be written shows before the bucket changes its owner.
+        let claim = Claim::new(&dirs, &plan.cluster_id)?;
+        if is_new && !is_copy {
+            plan = plan.save(store).await?;
+            check(store, &plan, &request, target).await?;
+            check_retention(options, &plan, target)?;
+        }
+        if !is_copy {
+            plan = session.with_progress("Taking the bucket", plan.take_bucket(store, request.now_ms)).await?;
+        }
+        session.with_progress("Restoring the logs", install::restore(store, &target.nodes, &mut plan, &users, is_copy)).await?;
+        claim.finish(&dirs, &plan.cluster_id)?;
+    }
+    let exit = Report::of_cluster(&plan, false).print(session)?;
+    session.out.flush()?;
+    let next = next_step(options, target, &plan)?;
+    session.warn(next);
+    Ok(exit)
+}
+
+fn added_topic(text: &str) -> Result<AddedTopic, Usage> {
+    let (id, name) = text.split_once('=').map_or((text, None), |(id, name)| (id, Some(name.to_owned())));
+    let id = id.parse().map_err(|_| Usage(format!("--add-topic {text}: expected the id of an unknown topic, as a dry run lists it")))?;
+    Ok(AddedTopic { id, name })
+}
+
+fn cluster_id(options: &Options, target: &Target, found: &Found) -> Result<Uuid, Usage> {
+    const HOW: &str = "generate one with 'ottla storage random-uuid', and use it on every node";
+    let new = Uuid::random(&mut Random::from_entropy());
+    match (options.value("cluster-id")?, found) {
+        (Some(text), _) => text.parse().map_err(|_| Usage(format!("--cluster-id {text} is not an id; {HOW}"))),
+        (None, _) if target.is_part && !options.has("dry-run") => {
+            Err(Usage(format!("the restored cluster needs a new --cluster-id; {HOW}")))
+        }
+        // A copy must not get the id of a restore that has taken the bucket.
+        (None, _) if options.has("of-cluster") || options.has("read-only") => Ok(new),
+        (None, Found::Unfinished(id) | Found::Whole(id)) => Ok(id.parse().unwrap_or(new)),
+        (None, _) => Ok(new),
+    }
+}
+
+/// Checks that the plan, which another run may have made, is what this run asks for.
+async fn check(store: &Store, plan: &Plan, request: &Request, target: &Target) -> anyhow::Result<()> {
+    for node in &target.nodes {
+        plan.check_is_current(store, node.id).await?;
+    }
+    let (old, brokers) = (&plan.old_cluster_id, plan.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(","));
+    let retention = if plan.keeps_expired { "" } else { " and without --keep-expired" };
+    let has_other_brokers = request.brokers.as_ref().is_some_and(|asked| !asked.iter().eq(&plan.brokers));
+    if has_other_brokers || (request.keeps_expired && !plan.keeps_expired) || request.of_cluster.as_ref().is_some_and(|asked| asked != old)
+    {
+        let failure = Failure::new(format!(
+            "the restore as {} has begun from the cluster {old}, with the brokers {brokers}{retention}",
+            plan.cluster_id
+        ));
+        return Err(failure.advise(format!("use the same settings, or start over with a new --cluster-id and --of-cluster {old}")).into());
+    }
+    if let Some(topic) = request.added_topics.iter().find(|topic| !plan.added_topics.contains(topic)) {
+        let failure = Failure::new(format!("the restore as {} has begun without that --add-topic {}", plan.cluster_id, topic.id));
+        return Err(failure.advise(format!("use the same settings, or start over with a new --cluster-id and --of-cluster {old}")).into());
+    }
+    if let Some(node) = target.nodes.iter().find(|node| node.is_broker != plan.brokers.contains(&node.id)) {
+        let role = if node.is_broker { "a broker" } else { "not a broker" };
+        let failure = Failure::new(format!("node {} is {role}, but the brokers are {brokers}", node.id));
+        return Err(failure.advise("specify the new cluster's brokers with --brokers").into());
+    }
+    Ok(())
+}
+
+/// Refuses the properties of a broker that would delete what the old cluster has kept.
+fn check_retention(options: &Options, plan: &Plan, target: &Target) -> anyhow::Result<()> {
+    let (Some(file), Some(retention)) = (options.value("config")?, &plan.retention) else { return Ok(()) };
+    let missing = retention.missing_in(&target.properties);
+    if missing.is_empty() || target.nodes.iter().any(|node| !node.is_broker) {
+        return Ok(());
+    }
+    let failure = Failure::new(format!("with the retention settings in {file}, the broker would delete what the old cluster has kept"));
+    Err(failure.advise(format!("set {} in that file", missing.join(" and "))).into())
+}
+
+fn question(plan: &Plan) -> String {
+    let (old, time) = (&plan.old_cluster_id, utc_text(plan.metadata.time_ms));
+    let owner = plan.old_owner.as_ref().unwrap_or(old);
+    let without = match plan.unknown_topics.len() {
+        0 => String::new(),
+        count => format!(", without the {} that --dry-run lists", counted(count, "unknown topic")),
+    };
+    format!("Restore the backup of {time}{without}? If the cluster {owner} still runs, it can no longer upload or delete.")
+}
+
+fn next_step(options: &Options, target: &Target, plan: &Plan) -> Result<String, Usage> {
+    let bucket = options.value("from")?.filter(|_| target.needs_remote_flag());
+    if target.is_part {
+        let (id, brokers) = (&plan.cluster_id, plan.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(","));
+        let flag = bucket.map(|url| format!(", this one with --remote {}", shell_word(url))).unwrap_or_default();
+        return Ok(format!("restore all controllers and the brokers {brokers} with --cluster-id {id}, then start them{flag}"));
+    }
+    let mut line = "start it with: ottla serve".to_owned();
+    for flag in ["data", "nodes", "config"] {
+        if let Some(value) = options.value(flag)? {
+            line.push_str(&format!(" --{flag} {}", shell_word(value)));
+        }
+    }
+    if let Some(url) = bucket {
+        line.push_str(&format!(" --remote {}", shell_word(url)));
+    }
+    if options.has("read-only") {
+        line.push_str(" --override remote.backup.enable=false");
+    }
+    if !options.has("config") {
+        let unlimited = || vec!["log.retention.ms=-1".to_owned()];
+        for setting in plan.retention.as_ref().map_or_else(unlimited, |retention| retention.missing_in(&target.properties)) {
+            line.push_str(&format!(" --override {}", shell_word(&setting)));
+        }
+    }
+    if plan.was_secured() && !options.has("config") {
+        line.push_str(" --secure");
+    }
+    if options.has("remote-config") {
+        line.push_str(", and the bucket's rsm.config.*");
+    }
+    Ok(line)
+}

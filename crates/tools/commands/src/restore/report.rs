@@ -1,0 +1,249 @@
+//! Says what a restore brings back and what it cannot, in the same form for a dry run.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+
+use ottla_tiered_storage::backup::cluster::Backup;
+use ottla_tiered_storage::backup::partition::RestoredPartition;
+use ottla_tiered_storage::backup::plan::Plan;
+use ottla_tiered_storage::backup::sources::{Connector, SourceOffset};
+use ottla_tiered_storage::backup::topic::TopicPlan;
+use ottla_tiered_storage::backup::torn::Torn;
+use ottla_tiered_storage::backup::unknown::UnknownTopic;
+use serde_json::{Value, json};
+
+use crate::common::topic_name;
+use crate::counts::counted;
+use crate::exit::Exit;
+use crate::output::{Format, Table, TableCell, number, print_json, printable, text};
+use crate::session::Session;
+use crate::time::utc_text;
+
+const OF_UNKNOWN_TOPICS: &str = "the unknown topics are left out, and stay in the bucket; they were created or tiered after the last backup \
+                                 of the metadata, or deleted long before. To bring one back, restore with --add-topic ID[=NAME]";
+
+pub(super) struct Report<'a> {
+    is_dry: bool,
+    old_cluster_id: &'a str,
+    /// `None` in the dry run for a cluster, whose id is not yet fixed.
+    cluster_id: Option<&'a str>,
+    time_ms: i64,
+    has_stopped: bool,
+    /// Without the coordinators' topics.
+    partitions: Vec<&'a RestoredPartition>,
+    groups: Vec<(String, Vec<String>)>,
+    torn: &'a [Torn],
+    secrets: &'a [String],
+    unknown_topics: &'a [UnknownTopic],
+    connectors: &'a [Connector],
+    pub(super) warnings: Vec<String>,
+}
+
+impl<'a> Report<'a> {
+    pub(super) fn of_cluster(plan: &'a Plan, is_dry: bool) -> Report<'a> {
+        let (internal, partitions): (Vec<_>, Vec<_>) = plan.partitions.iter().partition(|it| topic_name::is_internal(&it.topic));
+        let mut warnings = warnings(&plan.warnings, &plan.partitions);
+        let behind: Vec<String> = internal.iter().filter(|it| it.lost_offsets > 0).map(|it| it.name().to_string()).collect();
+        if !behind.is_empty() {
+            warnings.push(format!("the backup lacks the last changes of the groups in {}", behind.join(", ")));
+        }
+        warnings.extend((!plan.unknown_topics.is_empty()).then(|| OF_UNKNOWN_TOPICS.to_owned()));
+        warnings.extend(plan.connectors.iter().flat_map(connector_warnings));
+        Report {
+            is_dry,
+            has_stopped: plan.has_stopped,
+            unknown_topics: &plan.unknown_topics,
+            connectors: &plan.connectors,
+            old_cluster_id: &plan.old_cluster_id,
+            cluster_id: (!is_dry).then_some(plan.cluster_id.as_str()),
+            time_ms: plan.metadata.time_ms,
+            partitions,
+            groups: plan.groups.clone(),
+            torn: &plan.torn,
+            secrets: &plan.metadata.withheld,
+            warnings,
+        }
+    }
+
+    pub(super) fn of_topic(backup: &'a Backup, plan: &'a TopicPlan, is_dry: bool) -> Report<'a> {
+        let groups = plan.offsets.iter().map(|(group, offsets)| {
+            (group.clone(), offsets.iter().filter(|(_, offset)| offset.has_moved).map(|(name, _)| name.to_string()).collect())
+        });
+        Report {
+            is_dry,
+            old_cluster_id: &backup.cluster_id,
+            cluster_id: Some(&backup.cluster_id),
+            time_ms: backup.time_ms(),
+            partitions: plan.partitions.iter().collect(),
+            groups: groups.collect(),
+            torn: &plan.torn,
+            secrets: &[],
+            has_stopped: false,
+            unknown_topics: &[],
+            connectors: &[],
+            warnings: warnings(&backup.warnings, &plan.partitions),
+        }
+    }
+
+    fn local_topics(&self) -> BTreeSet<&str> {
+        self.partitions.iter().filter(|it| it.is_only_local).map(|it| it.topic.as_str()).collect()
+    }
+
+    pub(super) fn print(&self, session: &mut Session) -> anyhow::Result<Exit> {
+        if session.format() == Format::Json {
+            print_json(session, &self.json())?;
+            return Ok(Exit::SUCCESS);
+        }
+        let mut table = Table::new([
+            text("TOPIC"),
+            number("PARTITION"),
+            number("START"),
+            number("END"),
+            number("LOST"),
+            text("SOURCE"),
+            text("MORE-LOST"),
+        ]);
+        for it in &self.partitions {
+            let topic = TableCell::from(&it.topic);
+            table.row([
+                topic,
+                it.partition.into(),
+                it.log_start_offset.into(),
+                it.end_offset.into(),
+                it.lost_offsets.into(),
+                it.source().into(),
+                (if it.is_loss_exact { "no" } else { "unknown" }).into(),
+            ]);
+        }
+        table.print(session)?;
+        let moved =
+            self.groups.iter().filter(|(_, moved)| !moved.is_empty()).map(|(group, moved)| format!("{group}: {}", moved.join(", ")));
+        section(session, "Groups whose offsets move to the end", moved.collect())?;
+        section(session, "Transactions that may be torn", self.torn.iter().map(torn_line).collect())?;
+        let local = self.local_topics().into_iter().map(|topic| format!("the records of {topic}, which is neither tiered nor compacted"));
+        let secrets = self.secrets.iter().map(|secret| format!("{secret}, for lack of an encryption key"));
+        section(session, "Not in the bucket", local.chain(secrets).collect())?;
+        section(session, "Unknown topics", self.unknown_topics.iter().map(unknown_line).collect())?;
+        section(session, "Offsets of source connectors", self.connectors.iter().flat_map(offset_lines).collect())?;
+        section(session, "Warnings", self.warnings.clone())?;
+        let verb = if self.is_dry { "Would restore" } else { "Restored" };
+        let (partitions, groups) = (counted(self.partitions.len(), "partition"), counted(self.groups.len(), "group"));
+        let (cluster, time) = (printable(self.old_cluster_id), utc_text(self.time_ms));
+        writeln!(session.out, "\n{verb} {partitions} and {groups} of the cluster {cluster}, last backed up at {time}.")?;
+        let since = match self.has_stopped {
+            true => "Its brokers stopped cleanly then. If they have run since without reaching the bucket, what they took is lost too.",
+            false => "LOST counts only what it had by then, so more may be lost.",
+        };
+        writeln!(session.out, "{since}")?;
+        Ok(Exit::SUCCESS)
+    }
+
+    fn json(&self) -> Value {
+        let partitions = self.partitions.iter().map(|it| {
+            json!({
+                "topic": it.topic,
+                "topicId": it.topic_id.to_string(),
+                "partition": it.partition,
+                "startOffset": it.log_start_offset,
+                "endOffset": it.end_offset,
+                "lostOffsets": it.lost_offsets,
+                "mayHaveLostMore": !it.is_loss_exact,
+                "source": it.source(),
+            })
+        });
+        let open =
+            |open: &[(String, i64)]| open.iter().map(|(name, offset)| json!({"partition": name, "firstOffset": offset})).collect::<Value>();
+        let torn = self.torn.iter().map(|it| {
+            json!({
+                "producerId": it.producer_id,
+                "transactionalId": it.transactional_id,
+                "cut": open(&it.cut),
+                "undecided": open(&it.undecided),
+                "behind": it.behind,
+            })
+        });
+        let unknown =
+            |it: &UnknownTopic| json!({"topic": it.name, "topicId": it.id.to_string(), "partitions": it.partitions, "source": it.source()});
+        json!({
+            "dryRun": self.is_dry,
+            "oldClusterId": self.old_cluster_id,
+            "clusterId": self.cluster_id,
+            "backupTimestampMs": self.time_ms,
+            "stoppedCleanly": self.has_stopped,
+            "partitions": partitions.collect::<Value>(),
+            "groups": self.groups.iter().map(|(group, moved)| json!({"group": group, "moved": moved})).collect::<Value>(),
+            "tornTransactions": torn.collect::<Value>(),
+            "notInBucket": {"topics": self.local_topics(), "secrets": self.secrets},
+            "unknownTopics": self.unknown_topics.iter().map(unknown).collect::<Value>(),
+            "sourceConnectors": self.connectors.iter().map(connector_json).collect::<Value>(),
+            "warnings": self.warnings,
+        })
+    }
+}
+
+fn warnings(general: &[String], partitions: &[RestoredPartition]) -> Vec<String> {
+    let mut all: Vec<String> = general.iter().chain(partitions.iter().flat_map(|partition| &partition.warnings)).cloned().collect();
+    all.dedup();
+    all
+}
+
+fn section(session: &mut Session, heading: &str, lines: Vec<String>) -> io::Result<()> {
+    if !lines.is_empty() {
+        writeln!(session.out, "\n{heading}:")?;
+    }
+    lines.iter().try_for_each(|line| writeln!(session.out, "  {}", printable(line)))
+}
+
+fn unknown_line(topic: &UnknownTopic) -> String {
+    let content = match topic.source() {
+        "tiered" => "segments",
+        "backup" => "compacted records",
+        _ => "no records",
+    };
+    let (name, partitions) = (topic.name.as_deref().unwrap_or("name unknown"), counted(topic.partitions as usize, "partition"));
+    format!("{} ({name}): the bucket has {content} of {partitions}", topic.id)
+}
+
+fn connector_json(connector: &Connector) -> Value {
+    let parsed = |text: &String| serde_json::from_str::<Value>(text).unwrap_or_else(|_| json!(text));
+    let offset = |it: &SourceOffset| json!({"partition": parsed(&it.partition), "lastOffset": parsed(&it.last), "restoredOffset": it.restored.as_ref().map(parsed)});
+    json!({
+        "connector": connector.name,
+        "offsetsTopic": connector.offsets_topic,
+        "topics": connector.topics,
+        "offsets": connector.offsets.iter().map(offset).collect::<Value>(),
+    })
+}
+
+fn offset_lines(connector: &Connector) -> Vec<String> {
+    let line = |it: &SourceOffset| {
+        let change = it.restored.as_ref().map_or("is held back".to_owned(), |offset| format!("goes back to {offset}"));
+        format!("{} {}: {} {change}", connector.name, it.partition, it.last)
+    };
+    connector.offsets.iter().map(line).collect()
+}
+
+fn connector_warnings(connector: &Connector) -> Vec<String> {
+    let Connector { name, offsets_topic, topics, offsets } = connector;
+    let named = match topics.len() {
+        1..=5 => topics.join(", "),
+        _ => "its topics".to_owned(),
+    };
+    let cause = format!("{named} may lack records of the connector {name}, so offsets in {offsets_topic}");
+    let set_back = format!("{cause} are set back; it writes some records again, if its source still has them");
+    let held = format!(
+        "{cause} are held back; it fails until you stop it and give it offsets with PATCH /connectors/{name}/offsets. A Java worker only \
+         logs an error, and starts as if without them"
+    );
+    let has = |is_held: bool| offsets.iter().any(|offset| offset.restored.is_none() == is_held);
+    has(false).then_some(set_back).into_iter().chain(has(true).then_some(held)).collect()
+}
+
+fn torn_line(torn: &Torn) -> String {
+    let cut = torn.cut.iter().map(|(name, offset)| format!("{name} ends inside the committed one from offset {offset}"));
+    let undecided =
+        torn.undecided.iter().map(|(name, offset)| format!("{name} aborts the one from offset {offset}, whose outcome is unknown"));
+    let behind = (!torn.behind.is_empty()).then(|| format!("{} may lack parts of its last ones", torn.behind.join(", ")));
+    let name = torn.transactional_id.clone().unwrap_or_else(|| format!("producer {}", torn.producer_id));
+    format!("{name}: {}", cut.chain(undecided).chain(behind).collect::<Vec<_>>().join("; "))
+}

@@ -1,0 +1,160 @@
+//! Restores a deleted topic into a running cluster; see [`ottla_tiered_storage::backup::topic`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Context;
+use ottla_tiered_storage::backup::Store;
+use ottla_tiered_storage::backup::cluster::{Backup, DeletedTopic};
+use ottla_tiered_storage::backup::topic::{Commit, Prepare, Progress, TopicPlan};
+
+use super::report::Report;
+use crate::args::Options;
+use crate::client::admin::{Admin, NewTopic, OffsetAndMetadata};
+use crate::common::clock::SystemClock;
+use crate::common::placement::{UsableBroker, place};
+use crate::common::random::Random;
+use crate::common::topic_name;
+use crate::exit::{Exit, Failure};
+use crate::protocol::messages::metadata_request::MetadataRequestTopic;
+use crate::protocol::messages::{AlterReplicaLogDirsRequest, MetadataRequest};
+use crate::session::Session;
+use crate::time::utc_text;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the brokers may take to hear of the topic.
+const METADATA_PATIENCE: Duration = Duration::from_secs(30);
+
+pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, store: &Store, name: &str) -> anyhow::Result<Exit> {
+    if admin.list_topics().await?.iter().any(|topic| topic.name == name) {
+        let advice = "if a client has created it again, stop that client, save its records with 'ottla copy' and delete it";
+        return Err(Failure::new(format!("topic {name} already exists, and a restore never overwrites a topic")).advise(advice).into());
+    }
+    let mut cluster = admin.describe_cluster(false).await?;
+    let backup = Backup::load(store, cluster.cluster_id.as_deref().context("the cluster has no id")?).await?;
+    let topic = choose(&backup, name, options.value("topic-id")?)?;
+    let plan = session.with_progress("Reading the bucket", TopicPlan::make(store, &backup, topic, super::reading(options))).await?;
+    if plan.partitions.iter().all(|partition| partition.is_only_local) {
+        return Err(Failure::new(format!("{name} was neither tiered nor compacted, so the bucket has none of its records")).into());
+    }
+    // A second run comes to the same replicas, so it finds the logs that the first one has built.
+    cluster.brokers.sort_by_key(|broker| broker.id);
+    let brokers = cluster.brokers.iter().map(|broker| UsableBroker { id: broker.id, rack: broker.rack.clone(), fenced: false });
+    let factor = topic.replication_factor.min(i16::try_from(cluster.brokers.len()).unwrap_or(i16::MAX));
+    let replicas =
+        place(brokers, plan.partitions.len(), factor, &mut Random::new(topic.id.halves().0.cast_unsigned())).map_err(Failure::new)?;
+    let mut new = NewTopic {
+        name: name.to_owned(),
+        num_partitions: None,
+        replication_factor: None,
+        replicas_assignments: (0..).zip(replicas).collect(),
+        configs: topic.configs.iter().cloned().collect(),
+    };
+    new.configs.extend(options.has("keep-expired").then(|| ("retention.ms".to_owned(), "-1".to_owned())));
+    let mut report = Report::of_topic(&backup, &plan, options.has("dry-run"));
+    if factor < topic.replication_factor {
+        report.warnings.push(format!("the replication factor is lowered to {factor}, the number of running brokers"));
+    }
+    create(admin, &new, true).await?;
+    if options.has("dry-run") {
+        return report.print(session);
+    }
+    let commit = session.with_progress("Building the logs", prepare(admin, topic, &plan, &new)).await?;
+    new.configs.insert(Commit::CONFIG.to_owned(), commit.to_text());
+    create(admin, &new, false).await?;
+    let ids: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
+    // If they take longer, the commits fail and say so.
+    let _ = tokio::time::timeout(METADATA_PATIENCE, until_known(admin, &ids, name)).await;
+    let failures = commit_offsets(admin, &plan).await;
+    let exit = if failures.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
+    report.warnings.extend(failures);
+    report.print(session).map(|_| exit)
+}
+
+fn choose<'a>(backup: &'a Backup, name: &str, id: Option<&str>) -> Result<&'a DeletedTopic, Failure> {
+    let now_ms = SystemClock::shared().now_ms();
+    let kept = || backup.metadata.deleted.iter().filter(|topic| topic.kept_until_ms > now_ms && !topic_name::is_internal(&topic.name));
+    let found: Vec<&DeletedTopic> = kept().filter(|topic| topic.name == name && id.is_none_or(|id| id == topic.id.to_string())).collect();
+    let described = |topic: &DeletedTopic| format!("{} ({}, deleted {})", topic.name, topic.id, utc_text(topic.deleted_ms));
+    match found[..] {
+        [only] => Ok(only),
+        [] => {
+            let newest: Vec<String> = kept().rev().take(5).map(described).collect();
+            let others = if newest.is_empty() { String::new() } else { format!(", but {}", newest.join(", ")) };
+            let advice = "a topic is listed from a few seconds after its deletion until remote.log.deleted.topic.retention.ms expires";
+            Err(Failure::new(format!("the backup has no deleted topic {name}{others}")).advise(advice))
+        }
+        _ => {
+            let all: Vec<String> = found.into_iter().map(described).collect();
+            Err(Failure::new(format!("the backup has {}", all.join(" and "))).advise("choose one with --topic-id"))
+        }
+    }
+}
+
+async fn create(admin: &Admin, topic: &NewTopic, validate_only: bool) -> anyhow::Result<()> {
+    for result in admin.create_topics(std::slice::from_ref(topic), validate_only).await.into_values() {
+        result.with_context(|| format!("cannot create {}", topic.name))?;
+    }
+    Ok(())
+}
+
+/// Has the future leaders build their logs, and waits as long as they are at work.
+async fn prepare(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan, new: &NewTopic) -> anyhow::Result<Commit> {
+    let (topic_id, leader_epoch) = (topic.id, plan.partitions.iter().map(|partition| partition.leader_epoch).max().unwrap_or_default());
+    let mut waiting: BTreeMap<i32, Prepare> = BTreeMap::new();
+    for (partition, replicas) in plan.partitions.iter().zip(new.replicas_assignments.values()) {
+        let request = waiting.entry(replicas[0]).or_insert(Prepare { topic_id, leader_epoch, partitions: Vec::new() });
+        request.partitions.push((partition.partition, partition.end_offset));
+    }
+    let mut broker_epochs = BTreeMap::new();
+    loop {
+        for (&id, request) in &waiting {
+            let request = AlterReplicaLogDirsRequest { unknown_tagged_fields: request.to_fields(), ..Default::default() };
+            let Some(progress) = Progress::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) else {
+                let advice = "this requires Alter on the cluster, and all brokers must run ottla with backups enabled";
+                return Err(Failure::new(format!("broker {id} has refused to restore the topic")).advise(advice).into());
+            };
+            if let Some(reason) = progress.failure {
+                return Err(Failure::new(format!("broker {id} cannot restore {}: {reason}", topic.name)).into());
+            }
+            broker_epochs.extend(progress.ready_in_epoch.map(|epoch| (id, epoch)));
+        }
+        waiting.retain(|id, _| !broker_epochs.contains_key(id));
+        if waiting.is_empty() {
+            return Ok(Commit { topic_id, leader_epoch, broker_epochs });
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns when the brokers that answer know the topic, because a coordinator takes no offset before.
+async fn until_known(admin: &Admin, brokers: &[i32], name: &str) {
+    let topic = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
+    let request = MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() };
+    for &id in brokers {
+        while admin.cluster().send_to(id, &request).await.is_ok_and(|known| known.topics.iter().all(|topic| topic.partitions.is_empty())) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Returns a line for each group that has not taken its offsets, as one with members does not.
+async fn commit_offsets(admin: &Admin, plan: &TopicPlan) -> Vec<String> {
+    let mut failures = Vec::new();
+    for (group, offsets) in &plan.offsets {
+        let offsets: BTreeMap<_, _> = offsets
+            .iter()
+            .map(|(name, old)| (name.clone(), OffsetAndMetadata { offset: old.offset, leader_epoch: None, metadata: old.metadata.clone() }))
+            .collect();
+        if let Some(error) = admin.alter_group_offsets(group, &offsets).await.into_values().find_map(Result::err) {
+            let lines: Vec<String> =
+                offsets.iter().map(|(name, old)| format!("{},{},{}", name.topic, name.partition, old.offset)).collect();
+            failures.push(format!(
+                "cannot restore the offsets of group {group} ({error}); stop its members, and pass these lines to \
+                 kafka-consumer-groups --reset-offsets --from-file: {}",
+                lines.join(" ")
+            ));
+        }
+    }
+    failures
+}

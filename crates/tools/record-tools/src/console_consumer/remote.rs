@@ -1,0 +1,258 @@
+//! `--remote` reads the records in the bucket of tiered storage, without a broker.
+//!
+//! Invariant: each range of offsets that is left out is named on standard error. A hole also makes
+//! the tool fail, after it has printed the other records.
+
+mod cursor;
+mod find;
+
+use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
+
+use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
+
+use super::options::{Request, Start};
+use super::printer::Printer;
+use super::reading::End;
+use super::stop::Stop;
+use super::tail::{FURTHER, Sieve};
+use super::writer::Writer;
+use super::{close_output, conclude};
+use crate::client::consumer::ConsumerRecord;
+use crate::exit::{Exit, Failure};
+use crate::remote_options::{Remote, explained};
+use crate::session::Session;
+use crate::to_print::ToPrint;
+use cursor::{Cursor, Run};
+
+impl From<RemoteError> for End {
+    fn from(error: RemoteError) -> End {
+        End::Failed(explained(error))
+    }
+}
+
+pub(super) async fn consume(
+    session: &mut Session,
+    request: &Request,
+    remote: &Remote,
+    stop: &Stop,
+    mut printer: Printer<'_>,
+) -> anyhow::Result<Exit> {
+    let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
+    let end = tokio::select! {
+        result = read(session, request, remote, &mut printer, &mut writer) => result.err().unwrap_or(End::Done),
+        ending = stop.wait() => End::Stopped(ending),
+    };
+    let end = printer.ended(end);
+    tokio::select! {
+        _ = printer.print(&mut writer) => {}
+        () = stop.wait_for_second_signal() => {}
+    }
+    if let Some(decoding) = &printer.decoding {
+        decoding.conclude(session);
+    }
+    printer.search.conclude(session);
+    if let Some(notice) = printer.search.key.as_mut().filter(|_| matches!(end, End::Done)).and_then(|key| key.not_found(None, false)) {
+        session.warn(notice);
+    }
+    match close_output(session, writer, stop, end).await {
+        // Kafka's tool has no such flag, so the compatible mode must not turn this into a success.
+        End::Failed(error) if session.compat() => Err(error),
+        end => conclude(session, request.systest_events, printer.count, end),
+    }
+}
+
+async fn read(
+    session: &mut Session,
+    request: &Request,
+    remote: &Remote,
+    printer: &mut Printer<'_>,
+    writer: &mut Writer,
+) -> Result<(), End> {
+    let storage = remote.open(session).await?;
+    let (mut holes, mut newest) = (0, Vec::new());
+    for history in find::histories(session, request, &storage).await? {
+        if printer.is_enough() {
+            break;
+        }
+        let partition = Partition::new(request, &storage, &history).await?;
+        let wanted = partition.wanted(&history).await?;
+        let covered = if let Start::Tail(count) = request.start {
+            partition.keep_last(printer, wanted, count as usize, &mut newest).await?
+        } else {
+            partition.print(session, printer, writer, wanted).await?
+        };
+        printer.progress.hide();
+        holes += partition.report(session, &history, &covered);
+    }
+    // Printing tests the last records again, which must not count them twice.
+    printer.search.conclude(session);
+    let newest: Vec<ConsumerRecord> = newest.into_iter().map(|(_, record)| record).collect();
+    let printed = printer.print_all(session, &newest).await;
+    printer.search.restart();
+    if holes > 0 {
+        let failure = Failure::new("the output is incomplete, because the bucket lacks some offsets");
+        return Err(End::Failed(failure.advise("'ottla check --remote' lists all damage").into()));
+    }
+    printed
+}
+
+/// A record with the largest timestamp of its partition so far, by which `--tail` sorts.
+type Timed = (i64, ConsumerRecord);
+
+struct Partition<'a> {
+    request: &'a Request,
+    storage: &'a RemoteStorage,
+    only_committed: bool,
+    runs: Vec<Run>,
+}
+
+impl<'a> Partition<'a> {
+    async fn new(request: &'a Request, storage: &'a RemoteStorage, history: &History) -> Result<Partition<'a>, End> {
+        let only_committed = request.config.string("isolation.level").is_some_and(|level| level.eq_ignore_ascii_case("read_committed"));
+        let mut runs = Vec::new();
+        for history in history.runs() {
+            let open = if only_committed { storage.open_txns(&history).await? } else { Vec::new() };
+            let (start, undecided) = (history.start_offset(), open.iter().find(|txn| txn.is_aborted.is_none()));
+            runs.push(Run { offsets: start..undecided.map_or(history.end_offset(), |txn| txn.first_offset.max(start)), history });
+        }
+        Ok(Partition { request, storage, only_committed, runs })
+    }
+
+    fn cursor(&self, offsets: Range<i64>) -> Cursor<'_> {
+        Cursor::new(self.storage, &self.runs, offsets, self.only_committed)
+    }
+
+    /// Returns the offsets that the options ask for. The bucket need not have them.
+    async fn wanted(&self, history: &History) -> Result<Range<i64>, End> {
+        let start = match self.request.start {
+            Start::Offset(offset) | Start::AtLeast(offset) => offset,
+            Start::Time(time) => self.end_of_older(history, time).await?,
+            _ => history.start_offset(),
+        };
+        let end = self.request.end_offset.unwrap_or(i64::MAX);
+        let Some(to) = self.request.to else { return Ok(start..end) };
+        // As with a broker, the first record that is too new ends the partition. A marker does not.
+        let mut cursor = self.cursor(self.end_of_older(history, to).await?.max(start)..end);
+        while let Some(batch) = cursor.next().await? {
+            for record in batch.records() {
+                let record = record?;
+                if record.timestamp >= to {
+                    return Ok(start..record.offset);
+                }
+            }
+        }
+        Ok(start..end)
+    }
+
+    /// Returns the offset after the leading records that are older than `time`. If a hole follows
+    /// them, it may have had newer ones, so the offset is before it.
+    async fn end_of_older(&self, history: &History, time: i64) -> Result<i64, End> {
+        let mut end = history.start_offset();
+        for segment in &history.segments {
+            let usable = history.offsets_of(segment);
+            if segment.max_timestamp_ms >= time
+                && let Some(found) = self.storage.find_by_timestamp(segment, time, usable.start.max(end)).await?
+                && found.offset < usable.end
+            {
+                return Ok(if found.offset > usable.start { found.offset } else { end });
+            }
+            end = usable.end;
+        }
+        Ok(end)
+    }
+
+    /// Prints records. Returns the offsets that it has covered.
+    async fn print(
+        &self,
+        session: &mut Session,
+        printer: &mut Printer<'_>,
+        writer: &mut Writer,
+        wanted: Range<i64>,
+    ) -> Result<Range<i64>, End> {
+        let mut cursor = self.cursor(wanted.clone());
+        while let Some(batch) = cursor.next().await? {
+            let count_before = printer.count;
+            for record in batch.records() {
+                let record = record?;
+                printer.print_all(session, std::slice::from_ref(&record)).await?;
+                if printer.is_enough() {
+                    return Ok(wanted.start..record.offset);
+                }
+                if printer.is_due() {
+                    printer.progress.add(0, printer.buffer.len() as u64);
+                    printer.hand_over(writer).await?;
+                }
+            }
+            printer.progress.add(printer.count - count_before, 0);
+        }
+        printer.hand_over(writer).await?;
+        Ok(wanted)
+    }
+
+    /// Merges this partition's last `count` records into `newest`. Returns the offsets that it has
+    /// covered.
+    async fn keep_last(
+        &self,
+        printer: &mut Printer<'_>,
+        wanted: Range<i64>,
+        count: usize,
+        newest: &mut Vec<Timed>,
+    ) -> Result<Range<i64>, End> {
+        let (decoding, search, progress) = (printer.decoding.as_deref_mut(), &mut printer.search, &mut printer.progress);
+        let mut sieve = Sieve { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
+        let mut end = self.runs.last().map_or(0, |run| run.offsets.end).min(wanted.end);
+        let (mut window, mut last) = (count as i64, VecDeque::<ConsumerRecord>::new());
+        while last.len() < count && end > wanted.start {
+            let start = end.saturating_sub(window).max(wanted.start);
+            let (mut cursor, mut earlier) = (self.cursor(start..end), VecDeque::new());
+            while let Some(batch) = cursor.next().await? {
+                for record in batch.records() {
+                    let record = record?;
+                    if sieve.passes(&ToPrint::from(&record)).await? {
+                        earlier.push_back(record);
+                    }
+                    if earlier.len() + last.len() > count {
+                        earlier.pop_front();
+                    }
+                }
+                sieve.progress.add(0, 0);
+            }
+            earlier.append(&mut last);
+            (last, end, window) = (earlier, start, window.saturating_mul(FURTHER));
+        }
+        let start = last.front().filter(|_| last.len() == count).map_or(end, |record| record.offset).max(wanted.start);
+        let mut time = i64::MIN;
+        for record in last {
+            time = time.max(record.timestamp);
+            newest.push((time, record));
+        }
+        newest.sort_by_key(|(time, record)| (*time, record.partition, record.offset));
+        newest.drain(..newest.len().saturating_sub(count));
+        Ok(start..wanted.end)
+    }
+
+    /// Says which of the `covered` offsets were not read, and returns the number of holes in them.
+    fn report(&self, session: &mut Session, history: &History, covered: &Range<i64>) -> usize {
+        let name = format!("{}-{}", history.topic, history.partition);
+        let matters = |offsets: &Range<i64>| offsets.start.max(covered.start) < offsets.end.min(covered.end);
+        let (start, end) = (history.start_offset(), history.end_offset());
+        if covered.start < start || covered.start > end || (covered.end > end && !session.quiet()) {
+            session.warn(format_args!("the bucket has the offsets {start} to {} of {name}", end - 1));
+        }
+        for withheld in self.runs.iter().map(|run| run.offsets.end..run.history.end_offset()).filter(matters) {
+            session.warn(format_args!(
+                "the offsets {} to {} of {name} are left out, because the bucket does not say how a transaction in them ended; \
+                 --isolation-level read_uncommitted prints them",
+                withheld.start,
+                withheld.end - 1
+            ));
+        }
+        let holes: Vec<Range<i64>> = history.holes().into_iter().filter(matters).collect();
+        for hole in &holes {
+            session.warn(format_args!("the offsets {} to {} of {name} are missing in the bucket", hole.start, hole.end - 1));
+        }
+        holes.len()
+    }
+}

@@ -1,0 +1,116 @@
+//! Walks through the batches of one partition in a bucket, as a consumer would get them.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_tiered_storage::{AbortedTxn, History, RemoteError, RemoteStorage};
+
+use crate::client::consumer::ConsumerRecord;
+use crate::protocol::batch::{BatchHeader, BatchView, Batches};
+
+const READ_SIZE: usize = 1 << 20;
+
+/// Segments without a hole, and the offsets that may be read of them.
+pub(super) struct Run {
+    pub(super) history: History,
+    pub(super) offsets: Range<i64>,
+}
+
+pub(super) struct Cursor<'a> {
+    storage: &'a RemoteStorage,
+    /// The runs that are left, and the number of the current segment in the first.
+    runs: &'a [Run],
+    segment: usize,
+    offsets: Range<i64>,
+    only_committed: bool,
+    /// Those of the current segment, once they are loaded.
+    aborted: Option<Vec<AbortedTxn>>,
+    batches: VecDeque<Batch<'a>>,
+}
+
+pub(super) struct Batch<'a> {
+    history: &'a History,
+    bytes: Bytes,
+    /// A batch can reach beyond the wanted offsets at both ends.
+    wanted: Range<i64>,
+}
+
+impl<'a> Cursor<'a> {
+    pub(super) fn new(storage: &'a RemoteStorage, runs: &'a [Run], offsets: Range<i64>, only_committed: bool) -> Cursor<'a> {
+        Cursor { storage, runs, segment: 0, offsets, only_committed, aborted: None, batches: VecDeque::new() }
+    }
+
+    /// Returns the next batch that is neither a marker nor hidden by the isolation level.
+    pub(super) async fn next(&mut self) -> Result<Option<Batch<'a>>, RemoteError> {
+        while self.batches.is_empty() && !self.offsets.is_empty() {
+            let Some((run, later)) = self.runs.split_first() else { break };
+            if self.segment == run.history.segments.len() {
+                (self.runs, self.segment) = (later, 0);
+            } else if !self.read(run).await? {
+                (self.segment, self.aborted) = (self.segment + 1, None);
+            }
+        }
+        Ok(self.batches.pop_front())
+    }
+
+    /// Reads on in the current segment. Returns false at its end.
+    async fn read(&mut self, run: &'a Run) -> Result<bool, RemoteError> {
+        let (history, segment) = (&run.history, &run.history.segments[self.segment]);
+        let usable = history.offsets_of(segment);
+        let wanted = self.offsets.start.max(usable.start)..self.offsets.end.min(usable.end).min(run.offsets.end);
+        if wanted.is_empty() {
+            return Ok(false);
+        }
+        let read = self.storage.read(segment, wanted.start, wanted.end, READ_SIZE, true).await?;
+        let Some(read) = read.filter(|read| !read.records.is_empty()) else { return Ok(false) };
+        if let Some(next) = history.segments.get(self.segment + 1).filter(|next| read.is_near_end && next.start_offset < self.offsets.end) {
+            self.storage.prefetch(next);
+        }
+        for batch in Batches::new(&read.records).flatten().filter(|batch| !batch.header().is_control()) {
+            if !self.is_hidden(history, batch.header()).await? {
+                self.batches.push_back(Batch { history, bytes: read.records.slice_ref(batch.bytes()), wanted: wanted.clone() });
+            }
+        }
+        self.offsets.start = read.next_offset.min(wanted.end);
+        Ok(true)
+    }
+
+    async fn is_hidden(&mut self, history: &History, header: &BatchHeader) -> Result<bool, RemoteError> {
+        if !self.only_committed || !header.is_transactional() {
+            return Ok(false);
+        }
+        if self.aborted.is_none() {
+            self.aborted = Some(self.storage.aborted_in(history, self.segment).await?);
+        }
+        let aborted = self.aborted.as_deref().unwrap_or_default();
+        let begun =
+            &aborted[..aborted.partition_point(|txn| (txn.producer_id, txn.first_offset) <= (header.producer_id, header.base_offset))];
+        Ok(begun.last().is_some_and(|txn| txn.producer_id == header.producer_id && txn.last_offset > header.base_offset))
+    }
+}
+
+impl Batch<'_> {
+    /// Decompresses the wanted records one by one.
+    pub(super) fn records(&self) -> impl Iterator<Item = anyhow::Result<ConsumerRecord>> {
+        let view = BatchView::parse(&self.bytes).expect("the cursor has parsed the batch");
+        let (header, partition) = (*view.header(), self.history.partition);
+        let topic: Arc<str> = self.history.topic.as_str().into();
+        let records = view.records().filter(|record| !record.as_ref().is_ok_and(|record| !self.wanted.contains(&record.offset)));
+        records.map(move |record| match record {
+            Ok(record) => Ok(ConsumerRecord {
+                topic: topic.clone(),
+                partition,
+                offset: record.offset,
+                leader_epoch: Some(header.partition_leader_epoch).filter(|epoch| *epoch >= 0),
+                timestamp: record.timestamp,
+                timestamp_type: header.timestamp_type(),
+                key: record.key,
+                value: record.value,
+                headers: record.headers,
+            }),
+            Err(error) => Err(anyhow::anyhow!("the batch at offset {} of {topic}-{partition} cannot be read: {error}", header.base_offset)),
+        })
+    }
+}

@@ -1,0 +1,71 @@
+//! Finds the partitions to read in a bucket, and says which are not there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
+
+use crate::common::uuid::Uuid;
+use crate::console_consumer::options::Request;
+use crate::console_consumer::partitions::{Choice, Finder, Source};
+use crate::exit::Failure;
+use crate::remote_options::{explained, no_segments};
+use crate::session::Session;
+use crate::time;
+
+pub(super) async fn histories(session: &mut Session, request: &Request, storage: &RemoteStorage) -> anyhow::Result<Vec<History>> {
+    let finder = Finder::new(&request.source, Choice::All, false)?;
+    let searches: Vec<(Option<&str>, String)> = match &request.source {
+        Source::Topics(topics) => topics.iter().map(|topic| (Some(topic.as_str()), format!("the topic '{topic}'"))).collect(),
+        Source::Include(pattern) => vec![(None, format!("a topic that matches '{pattern}'"))],
+    };
+    let mut chosen = Vec::new();
+    for (topic, name) in searches {
+        let mut listed = session.with_progress("Listing the segments", storage.list(topic)).await.map_err(explained)?;
+        listed.retain(|segment| finder.matches(&segment.topic) && request.topic_id.is_none_or(|id| id == segment.topic_id));
+        if !listed.iter().any(|segment| segment.is_whole) {
+            let id = request.topic_id.map(|id| format!(" with the id {id}")).unwrap_or_default();
+            return Err(no_segments(storage, &format!(" of {name}{id}")));
+        }
+        for of_topic in listed.chunk_by(|one, other| one.topic == other.topic) {
+            require_one_id(of_topic)?;
+            chosen.extend(choose_partitions(session, &request.partitions, of_topic));
+        }
+    }
+    if chosen.is_empty() {
+        return Err(no_segments(storage, " of these partitions"));
+    }
+    let histories = session.with_progress("Reading the manifests", storage.histories(&chosen)).await.map_err(explained)?;
+    session.with_progress("Reading the log starts", storage.without_deleted(histories)).await.map_err(explained)
+}
+
+/// Refuses to guess between topics of one name: the user may be looking for the deleted one.
+fn require_one_id(of_topic: &[ListedSegment]) -> Result<(), Failure> {
+    let mut uploads: BTreeMap<Uuid, i64> = BTreeMap::new();
+    for segment in of_topic {
+        let latest = uploads.entry(segment.topic_id).or_default();
+        *latest = segment.modified_ms.max(*latest);
+    }
+    if uploads.len() == 1 {
+        return Ok(());
+    }
+    let ids: Vec<String> = uploads.iter().map(|(id, latest)| format!("{id} (last upload {})", time::utc_text(*latest))).collect();
+    let message = format!("the topic '{}' was created {} times, with the ids {}", of_topic[0].topic, ids.len(), ids.join(", "));
+    Err(Failure::new(message).advise("choose one with --topic-id"))
+}
+
+fn choose_partitions(session: &mut Session, choice: &Choice, of_topic: &[ListedSegment]) -> Vec<ListedSegment> {
+    const NAMED: usize = 10;
+    let present: BTreeSet<i32> = of_topic.iter().filter(|segment| segment.is_whole).map(|segment| segment.partition).collect();
+    // The bucket does not say how many partitions a topic has, so a key can be in any.
+    let wanted = match choice {
+        Choice::Listed(ranges) => ranges.clone(),
+        Choice::All | Choice::OfKey(_) => vec![0..=present.last().copied().unwrap_or(0)],
+    };
+    let mut absent = wanted.iter().cloned().flatten().filter(|partition| !present.contains(partition));
+    let names: Vec<String> = absent.by_ref().take(NAMED).map(|partition| format!("{}-{partition}", of_topic[0].topic)).collect();
+    if !names.is_empty() {
+        let more = if absent.next().is_some() { " and others" } else { "" };
+        session.warn(format_args!("the bucket has no segment of {}{more}", names.join(", ")));
+    }
+    of_topic.iter().filter(|segment| segment.is_whole && wanted.iter().any(|range| range.contains(&segment.partition))).cloned().collect()
+}

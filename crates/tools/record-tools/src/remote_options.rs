@@ -1,0 +1,108 @@
+//! `--remote` and `--remote-config`, with which a tool reads the bucket of tiered storage itself.
+
+use std::collections::BTreeMap;
+
+use clap::{Arg, ValueHint};
+use ottla_tiered_storage::{RemoteError, RemoteStorage};
+
+use crate::args::{Options, file, value};
+use crate::common::config_providers;
+use crate::connect;
+use crate::exit::Failure;
+use crate::metadata::config::variables;
+use crate::session::Session;
+
+/// Returns both flags. `help` says what the tool does with the bucket.
+pub fn args(help: &'static str) -> [Arg; 2] {
+    [
+        value("remote", "URL", help).value_hint(ValueHint::DirPath),
+        file("remote-config", "With --remote: broker properties file with the bucket's credentials and encryption keys (rsm.config.*)"),
+    ]
+}
+
+pub struct Remote {
+    url: String,
+    properties: BTreeMap<String, String>,
+}
+
+impl Remote {
+    pub fn read(session: &mut Session, options: &Options) -> anyhow::Result<Option<Remote>> {
+        options.only_with("remote-config", &["remote"])?;
+        let Some(url) = options.value("remote")? else { return Ok(None) };
+        Remote::at(session, url, options.value("remote-config")?).map(Some)
+    }
+
+    /// `config` is the path of a broker's properties.
+    pub fn at(session: &mut Session, url: &str, config: Option<&str>) -> anyhow::Result<Remote> {
+        let mut properties = match config {
+            Some(path) => connect::properties_file(session, path)?,
+            None => BTreeMap::new(),
+        };
+        // The broker's other settings may refer to secrets that this machine does not have.
+        retain_store_settings(&mut properties);
+        config_providers::resolve(&mut properties)?;
+        properties.retain(|name, _| !name.starts_with("config.providers"));
+        Ok(Remote { url: url.to_owned(), properties })
+    }
+
+    pub async fn open(&self, session: &mut Session) -> anyhow::Result<RemoteStorage> {
+        let opening = RemoteStorage::discover(&self.url, &self.properties);
+        let storage = session.patiently("Opening the bucket", "still waiting for the bucket", opening).await.map_err(explained)?;
+        if !session.quiet() {
+            storage.warnings().iter().for_each(|warning| session.warn(warning));
+        }
+        Ok(storage)
+    }
+}
+
+/// Keeps the store's settings and the config providers. A file in which no name has the store's
+/// prefix may have those settings without it.
+fn retain_store_settings(properties: &mut BTreeMap<String, String>) {
+    const PREFIX_PROPERTY: &str = "remote.log.storage.manager.impl.prefix";
+    const GROUPS: [&str; 10] =
+        ["chunk.", "compression.", "custom.", "delete.", "encryption.", "fetch.", "key.", "segment.", "storage.", "upload."];
+    let prefix = properties.get(PREFIX_PROPERTY).map_or("rsm.config.", |prefix| prefix.trim()).to_owned();
+    let has_prefix = properties.keys().any(|name| name.starts_with(&prefix));
+    properties.retain(|name, _| match has_prefix {
+        _ if name.starts_with("config.providers") => true,
+        true => name.starts_with(&prefix) || name == PREFIX_PROPERTY,
+        false => GROUPS.iter().any(|group| name.starts_with(group)) && !variables::is_known(name),
+    });
+}
+
+/// Adds the next step to an error.
+pub fn explained(error: RemoteError) -> anyhow::Error {
+    let failure = Failure::new(error.to_string());
+    match error {
+        RemoteError::Key(_) => failure.advise("pass these settings with --remote-config FILE").into(),
+        RemoteError::Damaged { .. } | RemoteError::Missing { .. } => failure.advise("'ottla check --remote' lists all damage").into(),
+        _ => failure.into(),
+    }
+}
+
+/// Returns the error for a bucket without segments.
+pub fn no_segments(storage: &RemoteStorage, of_what: &str) -> anyhow::Error {
+    let advice = "only closed segments of tiered topics are uploaded, and the URL must end with the brokers' prefix";
+    Failure::new(format!("{storage} has no segment{of_what}")).advise(advice).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn retained(text: &str) -> String {
+        let pairs = text.split(' ').map(|pair| pair.split_once('=').unwrap());
+        let mut properties = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        retain_store_settings(&mut properties);
+        Vec::from_iter(properties.into_keys()).join(" ")
+    }
+
+    #[test]
+    fn broker_properties_are_not_passed_to_the_store() {
+        assert_eq!(retained("node.id=1 log.retention.hours=-1 remote.backup.interval.ms=1 compression.type=lz4"), "");
+        assert_eq!(retained("node.id=1 key.prefix=a config.providers=env"), "config.providers key.prefix");
+        assert_eq!(retained("node.id=1 plugin.secret=a rsm.config.key.prefix=a"), "rsm.config.key.prefix");
+        let prefix = "remote.log.storage.manager.impl.prefix";
+        assert_eq!(retained(&format!("{prefix}=my. my.key.prefix=a plugin.secret=a")), format!("my.key.prefix {prefix}"));
+    }
+}
