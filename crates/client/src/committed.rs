@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::topic_partition::{TopicPartition, by_topic};
-use crate::common::uuid::Uuid;
-use crate::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 
 /// A position in a partition, with what a group stores beside it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

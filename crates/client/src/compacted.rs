@@ -7,20 +7,20 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{BatchError, BatchHeader, Batches, Record};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::FetchRequest;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::records::Records;
 
 use crate::admin::{Admin, ConfigResource, IsolationLevel, NewTopic, OffsetSpec};
 use crate::cluster::{AutoCreate, Cluster};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::error::{ApiError, ClientError};
 use crate::group::classic::BoxFuture;
 use crate::pool::Use;
-use crate::protocol::batch::{BatchError, BatchHeader, Batches, Record};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::fetch_response::PartitionData;
-use crate::protocol::records::Records;
 
 const FETCH_BYTES: i32 = 1 << 20;
 /// The last version of Fetch that has a topic's name instead of its id.

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use ottla_security::internal::lacks_mechanism;
+use ottla_security::sasl::SaslClient;
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_security::settings::{SettingError, Settings};
+use ottla_security::tls::ClientTls;
+
 use crate::address_map::AddressMap;
-use crate::security::internal::lacks_mechanism;
-use crate::security::sasl::SaslClient;
-use crate::security::security_protocol::SecurityProtocol;
-use crate::security::settings::{SettingError, Settings};
-use crate::security::tls::ClientTls;
 
 /// Kafka's default mechanism.
 pub(super) const GSSAPI: &str = "GSSAPI";

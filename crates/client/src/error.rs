@@ -4,9 +4,10 @@
 use std::fmt;
 use std::time::Duration;
 
+use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
+
 use super::config::ConfigError;
 use super::conn::{AuthenticationError, ConnectFailures, Disconnect, RequestError};
-use crate::protocol::error_code::{ErrorCode, LaterErrorCode};
 
 /// Why a call failed. It is cheap to clone, because one failed request fails every item that was in
 /// it.

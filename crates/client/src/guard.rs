@@ -6,8 +6,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::protocol::api_key::{Api, ApiKey};
-use crate::protocol::codec::Request;
+use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::codec::Request;
 
 type Ask = dyn Fn(Api) -> Result<(), String> + Send + Sync;
 type Meet = dyn Fn(Option<&str>, Vec<String>) + Send + Sync;
@@ -131,8 +131,8 @@ fn only_validates<R: Request>(request: &R, version: i16) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
     use super::*;
-    use crate::protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
 
     #[test]
     fn only_what_changes_something_is_asked_about() {

@@ -24,7 +24,7 @@ pub use crate::fetch_order::FetchOrder;
 pub use crate::group::Woken;
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 pub use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn, refused};
-use crate::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
 pub use crate::reachability::{Reachability, UnreachableListeners};
 use crate::{Consumer, TopicPartition};
 

@@ -10,12 +10,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use tokio::time::Instant;
-
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::MetadataResponse;
-use crate::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::MetadataResponse;
+use ottla_wire::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
 /// A broker, as the cluster announces it to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -249,8 +248,8 @@ fn topic_metadata(
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::metadata_response::MetadataResponseBroker;
     use super::*;
-    use crate::protocol::messages::metadata_response::MetadataResponseBroker;
 
     fn response(epoch: i32, leader: i32) -> MetadataResponse {
         let partition = MetadataResponsePartition { partition_index: 0, leader_id: leader, leader_epoch: epoch, ..Default::default() };

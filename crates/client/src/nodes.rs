@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::Request;
+use ottla_security::settings::SettingError;
 
 use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials, Disconnect, RequestError};
 use super::pool::{self, connect_any};
 use super::troubles::Troubles;
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::codec::Request;
-use crate::security::settings::SettingError;
 
 /// How often the log says at most that other nodes do not let this one in.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);

@@ -8,12 +8,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::config::ClientConfig;
 use super::conn::RequestError;
 use super::error::ClientError;
-use crate::common::random::Random;
-use crate::protocol::error_code::ErrorCode;
 
 /// What a longer time limit, such as `Duration::MAX`, is cut to, so that it can be added to an instant.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);

@@ -101,7 +101,7 @@ pub mod internal {
     pub use crate::settings::dropped;
 }
 
-/// What most applications need: `use ottla_streams::prelude::*`.
+/// What most applications need: `use crate::prelude::*`.
 pub mod prelude {
     pub use crate::{
         AsJson, BoxError, Buffer, Codec, Either, Format, Hopping, Json, Partitioner, Response, Sessions, Sliding, Stage, Store, Stream,

@@ -9,7 +9,7 @@
 use std::borrow::Borrow;
 use std::fmt::Write;
 
-use crate::common::histogram::Observations;
+use ottla_wire::common::histogram::Observations;
 
 /// The quantiles that Prometheus' JMX exporter shows for Kafka's histograms, with its spelling.
 const QUANTILES: [(&str, f64); 6] = [("0.50", 0.5), ("0.75", 0.75), ("0.95", 0.95), ("0.98", 0.98), ("0.99", 0.99), ("0.999", 0.999)];
@@ -193,8 +193,9 @@ impl Exposition {
 mod tests {
     use std::time::Duration;
 
+    use ottla_wire::common::histogram::Histogram;
+
     use super::*;
-    use crate::common::histogram::Histogram;
 
     fn example(format: Format) -> String {
         let mut exposition = Exposition::new(format);

@@ -37,7 +37,6 @@ pub mod websocket;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use ottla_wire::common;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

@@ -25,7 +25,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
 pub use self::warnings::warnings_of;
-use crate::common::loggers::{Line, checked_filter, logger_name, module_path};
+use ottla_wire::common::loggers::{Line, checked_filter, logger_name, module_path};
 
 /// The logger that contains all others.
 pub const ROOT: &str = "root";

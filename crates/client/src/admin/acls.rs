@@ -1,16 +1,14 @@
 //! Access control lists. Source: `KafkaAdminClient.describeAcls`, `createAcls`, `deleteAcls`.
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_acls_request::AclCreation;
+use ottla_wire::protocol::messages::delete_acls_request::DeleteAclsFilter;
+use ottla_wire::protocol::messages::{CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse};
 
 use super::{Admin, NOT_ANSWERED, Results};
 use crate::error::{ApiError, ClientError};
-use crate::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_acls_request::AclCreation;
-use crate::protocol::messages::delete_acls_request::DeleteAclsFilter;
-use crate::protocol::messages::{
-    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
-};
 
 /// The resources to which an [`AccessControlEntry`] applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use tokio::task::JoinSet;
+use ottla_wire::protocol::codec::VersionRange;
 
 use super::{Admin, Results};
 use crate::pool::Use;
-use crate::protocol::codec::VersionRange;
 
 impl Admin {
     /// Returns the versions that each broker supports, by broker id and API key. This includes APIs

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use ottla_wire::protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 
 use super::{Admin, Results, Target, authorized_operations};
 use crate::cluster::{AutoCreate, Topics};
-use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::error::{ApiError, ClientError};
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use crate::protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 
 /// A cluster's id, brokers and controller.
 #[derive(Clone, Debug, PartialEq, Eq)]

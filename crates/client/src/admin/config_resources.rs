@@ -1,9 +1,10 @@
 //! Lists the resources that have configs. Source: `KafkaAdminClient.listConfigResources`; KIP-714,
 //! KIP-1142.
 
+use ottla_wire::protocol::messages::ListConfigResourcesRequest;
+
 use super::{Admin, ConfigResource, ConfigResourceType};
 use crate::error::{ApiError, ClientError};
-use crate::protocol::messages::ListConfigResourcesRequest;
 
 /// The first version that takes resource types. Earlier ones list only client metrics
 /// subscriptions.

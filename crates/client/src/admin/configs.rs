@@ -4,17 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_topics_response::CreatableTopicConfigs;
+use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_wire::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ottla_wire::protocol::messages::{AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request, incremental_alter_configs_request};
 
 use super::{Admin, Results, Target, spread};
 use crate::boxed::Boxed;
 use crate::error::ApiError;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_topics_response::CreatableTopicConfigs;
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use crate::protocol::messages::{
-    AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request, incremental_alter_configs_request,
-};
 
 /// The kinds of resources that have configs. The numbers are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -2,14 +2,12 @@
 //! KIP-373.
 
 use bytes::Bytes;
+use ottla_wire::protocol::messages::create_delegation_token_request::CreatableRenewers;
+use ottla_wire::protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
+use ottla_wire::protocol::messages::{CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest};
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};
-use crate::protocol::messages::create_delegation_token_request::CreatableRenewers;
-use crate::protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
-use crate::protocol::messages::{
-    CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest,
-};
 
 /// The identity of a user, such as `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,13 +1,13 @@
 //! Elects the leaders of partitions. Source: `KafkaAdminClient.electLeaders`; KIP-460.
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::elect_leaders_request::TopicPartitions;
+use ottla_wire::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 use super::{Admin, Results};
-use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::error::{ApiError, ClientError};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::elect_leaders_request::TopicPartitions;
-use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 /// Which replica to elect. The numbers are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::update_features_request::FeatureUpdateKey;
+use ottla_wire::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::{Admin, Results, spread};
 use crate::conn::api_versions_request;
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::update_features_request::FeatureUpdateKey;
-use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 /// The first version of UpdateFeatures that distinguishes safe and unsafe downgrades.
 const UPGRADE_TYPE_VERSION: i16 = 1;

@@ -1,16 +1,16 @@
 //! Reads the committed offsets of many groups with one OffsetFetch request for each coordinator.
 
 use tokio::task::JoinSet;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::OffsetFetchRequest;
+use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_wire::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 
 use super::{Admin, OffsetAndMetadata, Results, all_failed};
 use crate::boxed::SendBoxed;
-use crate::common::topic_partition::TopicPartition;
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::OffsetFetchRequest;
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 
 /// This bounds the size of a response.
 const GROUPS_PER_REQUEST: usize = 500;

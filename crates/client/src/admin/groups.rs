@@ -7,27 +7,24 @@ use std::sync::{Mutex, PoisonError};
 use bytes::Bytes;
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::consumer_group_describe_response::{self, Assignment};
+use ottla_wire::protocol::messages::describe_groups_response;
+use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
+use ottla_wire::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
+use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
+use ottla_wire::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 
 use super::{Admin, Results, all_failed, authorized_operations, group_offsets, spread};
 use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
 use crate::committed::{OffsetAndMetadata, offset_commit_topics};
-use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
 use crate::pool::Use;
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::codec::{DecodeError, Message, Reader};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::consumer_group_describe_response::{self, Assignment};
-use crate::protocol::messages::describe_groups_response;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
-use crate::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
-use crate::protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
-    LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
-};
 
 macro_rules! named {
     ($(#[$doc:meta])* $type:ident { $($variant:ident),* $(,)? }) => {
@@ -540,7 +537,7 @@ impl Admin {
                 }
                 Ok((request, version))
             };
-            let code = |response: &crate::protocol::messages::OffsetFetchResponse, version: i16| {
+            let code = |response: &ottla_wire::protocol::messages::OffsetFetchResponse, version: i16| {
                 let code = if version >= 8 { response.groups.first().map_or(0, |group| group.error_code) } else { response.error_code };
                 let unstable = |code: i16| ErrorCode::from_code(code) == ErrorCode::UnstableOffsetCommit;
                 let mut partitions = response.groups.iter().flat_map(|group| group.topics.iter().flat_map(|topic| topic.partitions.iter()));
@@ -578,7 +575,7 @@ impl Admin {
             };
             Ok((request, connection.version_up_to::<OffsetCommitRequest>(9)?))
         };
-        let code = |response: &crate::protocol::messages::OffsetCommitResponse, _: i16| {
+        let code = |response: &ottla_wire::protocol::messages::OffsetCommitResponse, _: i16| {
             coordinator_code(response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| partition.error_code)))
         };
         let outcome = call.on_coordinator("alterConsumerGroupOffsets", group, build, code).await.map(|(response, _)| {
@@ -608,7 +605,7 @@ impl Admin {
             let request = OffsetDeleteRequest { group_id: group.to_owned(), topics: topics.collect(), ..Default::default() };
             Ok((request, connection.version_of::<OffsetDeleteRequest>()?))
         };
-        let code = |response: &crate::protocol::messages::OffsetDeleteResponse, _: i16| ErrorCode::from_code(response.error_code);
+        let code = |response: &ottla_wire::protocol::messages::OffsetDeleteResponse, _: i16| ErrorCode::from_code(response.error_code);
         let (response, _) = call.on_coordinator("deleteConsumerGroupOffsets", group, build, code).await?;
         let results = response.topics.into_iter().flat_map(|topic| {
             topic.partitions.into_iter().map(move |partition| {
@@ -635,7 +632,7 @@ impl Admin {
             let request = LeaveGroupRequest { group_id: group.to_owned(), members, ..Default::default() };
             Ok((request, connection.version_of::<LeaveGroupRequest>()?))
         };
-        let code = |response: &crate::protocol::messages::LeaveGroupResponse, _: i16| ErrorCode::from_code(response.error_code);
+        let code = |response: &ottla_wire::protocol::messages::LeaveGroupResponse, _: i16| ErrorCode::from_code(response.error_code);
         let (response, _) = call.on_coordinator("removeMembersFromConsumerGroup", group, build, code).await?;
         let outcomes = response.members.into_iter().map(|member| {
             let removed = MemberToRemove { member_id: member.member_id, group_instance_id: member.group_instance_id };

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::AlterReplicaLogDirsRequest;
+use ottla_wire::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 
 use super::{Admin, Results, Target, spread};
-use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::error::{ApiError, ClientError};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::AlterReplicaLogDirsRequest;
-use crate::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 
 /// The replica of a partition on one broker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -68,6 +68,9 @@ pub use transactions::{AbortTransactionSpec, ListTransactionsFilter, Transaction
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::cluster::{Cluster, CoordinatorKind};
 use super::config::ClientConfig;
@@ -75,9 +78,6 @@ use super::conn::Connection;
 use super::error::{ApiError, ClientError};
 use super::pool::Use;
 use super::retry::{Attempts, Recovery};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::codec::Request;
-use crate::protocol::error_code::ErrorCode;
 
 /// A result for each item of a call.
 pub type Results<K, T> = BTreeMap<K, Result<T, ClientError>>;

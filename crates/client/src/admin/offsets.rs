@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
+
 use super::{Admin, Results, all_failed, wire_millis};
 use crate::boxed::Boxed;
-use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::conn::RequestError;
 use crate::error::ApiError;
-use crate::protocol::codec::Request;
-use crate::protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 
 /// Which offset of a partition to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

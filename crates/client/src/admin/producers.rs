@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::messages::describe_producers_request::TopicRequest;
+use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
 use super::{Admin, Results, all_failed};
-use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
-use crate::protocol::messages::describe_producers_request::TopicRequest;
-use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
 /// What a replica knows about a producer that writes to its partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

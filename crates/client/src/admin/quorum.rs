@@ -4,15 +4,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use ottla_wire::protocol::messages::describe_quorum_response::ReplicaState;
+use ottla_wire::protocol::messages::{DescribeQuorumRequest, UnregisterBrokerRequest, UnregisterControllerRequest, UnregisterControllerResponse};
+
 use super::Admin;
-use crate::common::uuid::Uuid;
 use crate::error::{ApiError, ClientError};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use crate::protocol::messages::describe_quorum_response::ReplicaState;
-use crate::protocol::messages::{
-    DescribeQuorumRequest, UnregisterBrokerRequest, UnregisterControllerRequest, UnregisterControllerResponse,
-};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 

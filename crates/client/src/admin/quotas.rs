@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use ottla_wire::protocol::messages::describe_client_quotas_request::ComponentData;
+use ottla_wire::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest};
 
 use super::{Admin, Results, spread};
 use crate::error::{ApiError, ClientError};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use crate::protocol::messages::describe_client_quotas_request::ComponentData;
-use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest};
 
 /// The clients to which a quota applies: a name for each entity type (`user`, `client-id`, `ip`).
 /// `None` stands for the default of that type.

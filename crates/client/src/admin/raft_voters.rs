@@ -1,12 +1,13 @@
 //! Adds and removes voters of the controllers' quorum. Source: `KafkaAdminClient.addRaftVoter`,
 //! `removeRaftVoter`; KIP-853.
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::add_raft_voter_request::Listener;
+use ottla_wire::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+
 use super::{Admin, QuorumListener};
-use crate::common::uuid::Uuid;
 use crate::error::{ApiError, ClientError};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::add_raft_voter_request::Listener;
-use crate::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
 impl Admin {
     /// Adds a controller to the voters. It must already follow the quorum as an observer.

@@ -6,16 +6,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
+use ottla_wire::protocol::records::Records;
 
 use super::{Admin, Results, all_failed, spread, wire_millis};
-use crate::common::topic_partition::{TopicPartition, by_topic};
-use crate::common::uuid::Uuid;
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::records::Records;
 
 /// The replica id for which a broker returns all records of a replica, even if it does not lead.
 const DEBUGGING_CONSUMER: i32 = -2;

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_wire::internal::Collect;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::scram::{Mechanism, random_salt};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use ottla_wire::protocol::messages::describe_user_scram_credentials_request::UserName;
+use ottla_wire::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest};
 
 use super::{Admin, Results, spread};
-use crate::common::random::Random;
-use crate::common::scram::{Mechanism, random_salt};
 use crate::error::{ApiError, ClientError};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
-use crate::protocol::messages::describe_user_scram_credentials_request::UserName;
-use crate::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest};
 
 /// The public part of a credential. Brokers never return its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::streams_group_describe_response::{self, Assignment, TaskIds, TaskOffset, TopicInfo};
+use ottla_wire::protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
 use super::groups::GroupState;
 use super::{Admin, Results, authorized_operations};
 use crate::boxed::Boxed;
 use crate::error::ApiError;
 use crate::metadata::Broker;
-use crate::protocol::messages::streams_group_describe_response::{self, Assignment, TaskIds, TaskOffset, TopicInfo};
-use crate::protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
 /// A streams group.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,26 +3,23 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
+use ottla_wire::protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
+use ottla_wire::protocol::messages::delete_topics_request::DeleteTopicState;
+use ottla_wire::protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
+use ottla_wire::protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition;
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, DescribeTopicPartitionsRequest, MetadataRequest};
 
 use super::configs::ConfigEntry;
 use super::{Admin, Results, authorized_operations, spread};
 use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
-use crate::common::uuid::Uuid;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::partition_metadata;
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
-use crate::protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
-use crate::protocol::messages::delete_topics_request::DeleteTopicState;
-use crate::protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
-use crate::protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition;
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::{
-    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
-    DeleteTopicsResponse, DescribeTopicPartitionsRequest, MetadataRequest,
-};
 
 /// A topic in the result of [`Admin::list_topics`].
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,18 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use ottla_wire::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, InitProducerIdRequest, ListTransactionsRequest, ListTransactionsResponse, WriteTxnMarkersRequest};
 
 use super::groups::named;
 use super::{Admin, Item, Results, Target, wire_millis};
 use crate::cluster::CoordinatorKind;
-use crate::common::topic_partition::TopicPartition;
 use crate::error::{ApiError, ClientError};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use crate::protocol::messages::{
-    DescribeTransactionsRequest, DescribeTransactionsResponse, InitProducerIdRequest, ListTransactionsRequest, ListTransactionsResponse,
-    WriteTxnMarkersRequest,
-};
 
 named! {
     /// The state of a transaction.

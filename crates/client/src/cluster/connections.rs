@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::identity::has_wrong_cluster;
 use super::{AutoCreate, Cluster, Inner, Topics};
 use crate::boxed::Boxed;
-use crate::common::random::Random;
 use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
 use crate::lost_brokers::{self, LostBrokers};
 use crate::metadata::Broker;
 use crate::pool::{self, Pool, Standing, Use, first_of};
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::codec::Request;
-use crate::protocol::error_code::ErrorCode;
 use crate::reachability::{Brokers, Reachability};
 
 /// An attempt that the end of its call cuts off sooner than this says nothing about the address.

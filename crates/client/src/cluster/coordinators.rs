@@ -3,12 +3,13 @@
 
 use std::collections::HashMap;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
+
 use super::{Cluster, CoordinatorKind};
 use crate::boxed::Boxed;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 /// The first version of FindCoordinator that takes several keys.
 const MANY_KEYS_VERSION: i16 = 4;

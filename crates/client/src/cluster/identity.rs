@@ -20,6 +20,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse};
 
 use super::{AutoCreate, Cluster, Topics, controllers, metadata_request};
 use crate::boxed::Boxed;
@@ -30,9 +33,6 @@ use crate::conn::{
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
 use crate::pool::{connect_any, connect_any_except, text};
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse};
 
 const PROPERTY: &str = "metadata.cluster.check.enable";
 

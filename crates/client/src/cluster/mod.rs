@@ -24,11 +24,15 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::metadata_response::MetadataResponseBroker;
+use ottla_wire::protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse};
 
 use self::identity::IdentityCheck;
 use crate::boxed::{Boxed, SendBoxed};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::config::{ClientConfig, ClientKind};
 use crate::conn::{Connection, RequestError};
 use crate::dns::canonical_servers;
@@ -36,10 +40,6 @@ use crate::error::{ApiError, ClientError};
 use crate::guard::ChangeGuard;
 use crate::metadata::{Broker, Metadata, TopicMetadata};
 use crate::pool::{Pool, Use, await_address};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::metadata_response::MetadataResponseBroker;
-use crate::protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse};
 use crate::retry::{Attempts, Backoff, Recovery, recovery};
 
 /// The topics that a metadata request asks for.

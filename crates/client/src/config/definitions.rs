@@ -5,7 +5,7 @@
 
 use ottla_wire::internal::config_def::Validator;
 
-pub(super) use crate::protocol::config_type::ConfigType as Type;
+pub(super) use ottla_wire::protocol::config_type::ConfigType as Type;
 
 /// A set of client kinds, as bits.
 pub(super) type Clients = u8;

@@ -25,17 +25,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use bootstrap::BootstrapServer;
+use ottla_wire::common::properties::BEYOND_KAFKA;
+use ottla_wire::common::suggest;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_security::internal::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND};
+use ottla_security::settings::Settings;
+
 use connect_to::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 use value::{Value, parse, parse_type};
-
 use crate::address_map::AddressMap;
-use crate::common::properties::BEYOND_KAFKA;
-use crate::common::suggest;
 use crate::credentials::Credentials;
 use crate::guard::ChangeGuard;
-use crate::protocol::api_key::ApiKey;
-use crate::security::internal::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND};
-use crate::security::settings::Settings;
 
 /// The time limit for the first connection if `socket.connection.setup.timeout.ms` is not set.
 /// Kafka's default is 10 s.
@@ -210,7 +210,7 @@ impl ClientConfigBuilder {
         self.set(Source::Property, key, value)
     }
 
-    /// Adds all values of a properties file (see [`crate::common::properties::parse`]).
+    /// Adds all values of a properties file (see [`ottla_wire::common::properties::parse`]).
     pub fn file<K: Into<String>, V: Into<String>>(mut self, values: impl IntoIterator<Item = (K, V)>) -> ClientConfigBuilder {
         for (key, value) in values {
             self = self.set(Source::File, key, value);

@@ -1,11 +1,12 @@
 //! Resolves `${provider:path:key}` references in a client's properties; see
-//! [`crate::common::config_providers`].
+//! [`ottla_wire::common::config_providers`].
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::config_providers::{self, ProviderError};
+use ottla_security::internal::take_commands;
+
 use super::{ConfigError, Source};
-use crate::common::config_providers::{self, ProviderError};
-use crate::security::internal::take_commands;
 
 /// Replaces the references in all values, and returns those behind which certificates may be renewed.
 /// One that stays in a key that `matters` is an error.

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_security::settings::Settings;
+use ottla_security::tls::ClientTls;
+
 use super::definitions::{self, Effect};
 use super::value::{Value, list_fault};
 use super::{BootstrapServer, ClientConfig, ClientKind, ConfigError, Source};
 use crate::credentials::Credentials;
-use crate::security::security_protocol::SecurityProtocol;
-use crate::security::settings::Settings;
-use crate::security::tls::ClientTls;
 
 /// The only class that `partitioner.class` may name; without a value the client uses the default
 /// partitioner.

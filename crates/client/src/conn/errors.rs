@@ -4,9 +4,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::codec::{DecodeError, EncodeError, VersionRange};
-use crate::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, VersionRange};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 /// The reason if no process listens at an address.
 pub(super) const REFUSED: &str = "connection refused";

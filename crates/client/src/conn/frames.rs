@@ -8,12 +8,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout_at};
+use ottla_security::transport::ReadHalf;
 
 use super::login::Session;
 use super::spares::Spares;
 use super::writer::Writer;
 use super::{Disconnect, Outgoing, Shared, reason, tls};
-use crate::security::transport::ReadHalf;
 
 /// How much the reader allocates at a time for a frame that was announced but has not arrived.
 const READ_AHEAD: usize = 8 << 20;

@@ -7,20 +7,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use ottla_security::internal::{NoLogin, begin_login, note_refusal, prepare_login};
+use ottla_security::sasl::SaslClient;
 
 use super::errors::{AuthenticationError, ConnectFailure, ConnectFailures, Disconnect};
 use super::writer::Writer;
 use super::{ServedApis, decode_response};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::random::Random;
 use crate::config::ClientConfig;
 use crate::credentials::{GSSAPI, Mechanism};
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::codec::Request;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use crate::security::internal::{NoLogin, begin_login, note_refusal, prepare_login};
-use crate::security::sasl::SaslClient;
 
 /// Brokers refuse a connection that logs in again more often than this.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);

@@ -42,15 +42,15 @@ pub use errors::{AuthenticationError, ConnectError, ConnectFailure, ConnectFailu
 use frames::{read_frames, write_frames};
 use login::Session;
 use writer::Writer;
-
 use super::config::{ClientConfig, SETUP_TIMEOUT};
 pub use super::credentials::Credentials;
+use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::codec::{Chunk, DecodeError, EncodeError, Message, Reader, Request, VersionRange};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::{Frame, encode_request};
+use ottla_wire::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+
 use super::guard::ChangeGuard;
-use crate::protocol::api_key::{Api, ApiKey};
-use crate::protocol::codec::{Chunk, DecodeError, EncodeError, Message, Reader, Request, VersionRange};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::frame::{Frame, encode_request};
-use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 /// The first correlation id. Its bytes are two line ends, so that a server with a line-based
 /// protocol such as HTTP takes the first request for a complete but invalid one and responds at

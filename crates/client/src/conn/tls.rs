@@ -3,12 +3,12 @@
 use std::io::{self, ErrorKind};
 
 use tokio::net::TcpStream;
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_security::transport::{self, TlsStream, Transport};
 
 use super::errors::{AuthenticationError, Disconnect};
 use super::reason;
 use crate::credentials::Credentials;
-use crate::security::security_protocol::SecurityProtocol;
-use crate::security::transport::{self, TlsStream, Transport};
 
 /// Does the TLS handshake with `host`, if the protocol has one.
 pub(super) async fn handshake(credentials: &Credentials, stream: TcpStream, host: &str) -> Result<Transport, Disconnect> {

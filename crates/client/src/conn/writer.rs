@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use tokio::io::AsyncWriteExt;
+use ottla_wire::protocol::codec::Request;
+use ottla_security::transport::WriteHalf;
 
 use super::{Disconnect, Outgoing, RequestError, Shared, reason};
-use crate::protocol::codec::Request;
-use crate::security::transport::WriteHalf;
 
 pub(super) struct Writer {
     pub(super) socket: WriteHalf,

@@ -16,18 +16,18 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::OffsetCommitRequest;
 
 use super::state::{Member, State};
 use super::{Consumer, ConsumerError, OffsetAndMetadata, Shared};
 use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
 use crate::committed::offset_commit_topics_by_id;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::conn::Pending;
 use crate::error::ClientError;
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::OffsetCommitRequest;
 use crate::retry::{Attempts, Recovery};
 
 /// The last version that identifies topics by name.

@@ -8,12 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::topic_partition::{TopicPartition, by_topic};
-use crate::common::uuid::Uuid;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
+
 use crate::fetch_order::FetchOrder;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-use crate::protocol::messages::{FetchRequest, FetchResponse};
 
 /// The id that means "no session".
 const NO_SESSION: i32 = 0;
@@ -187,8 +188,8 @@ fn name(by_id: bool, topic: &str, topic_id: Uuid) -> (String, Uuid) {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
     use super::*;
-    use crate::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 
     const ID: Uuid = Uuid::from_u128(7);
 

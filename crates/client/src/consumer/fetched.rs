@@ -14,14 +14,12 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, OldMessages, Record, TimestampType};
+use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
 
 use super::{ConsumerRecord, LentRecord};
 use crate::admin::IsolationLevel;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::batch::{
-    BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, OldMessages, Record, TimestampType,
-};
-use crate::protocol::messages::fetch_response::AbortedTransaction;
 
 /// The settings for reading records from batches.
 #[derive(Clone, Copy, Debug)]

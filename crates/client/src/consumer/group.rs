@@ -16,19 +16,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::Notify;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::JoinGroupResponse;
 
 use super::assignors::{Assignor, Member, TopicRacks};
 use super::commits::Positions;
 use super::state::{self, Permission};
 use super::{RebalanceEvent, Shared, protocol};
 use crate::cluster::Topics;
-use crate::common::topic_partition::TopicPartition;
 use crate::error::{ApiError, ClientError};
 use crate::group::Woken;
 use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 use crate::metadata::Metadata;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::JoinGroupResponse;
 
 struct ConsumerProtocol {
     shared: Arc<Shared>,

@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::state::State;
 use super::{Consumer, ConsumerError, ConsumerRecord, RebalanceEvent};
-use crate::common::topic_partition::TopicPartition;
 
 /// Handles rebalances inside [`Consumer::poll_with_hook`], with both group protocols.
 ///
@@ -31,7 +31,7 @@ use crate::common::topic_partition::TopicPartition;
 /// use std::collections::BTreeMap;
 /// use std::time::Duration;
 ///
-/// use ottla_client::consumer::{Consumer, ConsumerError, OffsetAndMetadata, RebalanceHook};
+/// use crate::consumer::{Consumer, ConsumerError, OffsetAndMetadata, RebalanceHook};
 /// use ottla_client::{Producer, ProducerRecord, TopicPartition};
 ///
 /// struct Copier {

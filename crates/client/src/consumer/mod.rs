@@ -53,13 +53,15 @@ use self::state::{State, Subscription};
 use super::admin::Admin;
 use super::cluster::{AutoCreate, Cluster, Topics};
 pub use super::committed::OffsetAndMetadata;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::config::ClientConfig;
 use super::metadata::TopicMetadata;
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::pattern::Pattern;
-use crate::common::topic_partition::TopicPartition;
-pub use crate::protocol::batch::{RecordHeader, RecordRef, TimestampType};
-use crate::protocol::messages::fetch_response::PartitionData;
+pub use ottla_wire::protocol::batch::{RecordHeader, RecordRef, TimestampType};
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+
 use crate::retry::LONGEST_WAIT;
 
 /// A record that was read.

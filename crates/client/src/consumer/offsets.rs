@@ -5,15 +5,15 @@
 use std::collections::BTreeMap;
 
 use tokio::time::timeout;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::OffsetFetchRequest;
+use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
 
 use super::{ConsumerError, OffsetAndMetadata, Shared};
 use crate::cluster::{AutoCreate, Cluster, CoordinatorKind, Topics};
-use crate::common::topic_partition::TopicPartition;
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::OffsetFetchRequest;
-use crate::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
 
 /// The last version that identifies topics by name.
 const LAST_BY_NAME: i16 = 9;

@@ -9,17 +9,17 @@
 use std::time::Duration;
 
 use tokio::sync::futures::Notified;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::BatchError;
 
 use super::fetched::Fetched;
 use super::settings::Settings;
 use super::state::Subscription;
 use super::{Consumer, ConsumerError, ConsumerRecord, LentRecord};
 use crate::cluster::Cluster;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::config::ClientConfig;
 use crate::pool::Use;
-use crate::protocol::batch::BatchError;
 
 /// A partition is not fetched while its response waits, but soon the others are. After this time
 /// they may have records that were written later than some which the response lacks.

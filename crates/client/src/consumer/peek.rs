@@ -1,20 +1,21 @@
 //! Fetches once from given offsets, without a session, positions or reading ahead. It is for a tool
 //! that jumps around in a topic, and decides by itself how much it reads of each partition.
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::BatchError;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
+use ottla_wire::protocol::records::Records;
+
 use super::ConsumerRecord;
 use super::fetched::{Fetched, Reading};
 use crate::admin::IsolationLevel;
 use crate::cluster::Cluster;
-use crate::common::topic_partition::TopicPartition;
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
 use crate::group::classic::BoxFuture;
 use crate::pool::Use;
-use crate::protocol::batch::BatchError;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::records::Records;
 
 /// The last version of Fetch that has a topic's name instead of its id.
 const LAST_BY_NAME: i16 = 12;

@@ -4,13 +4,14 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::ListOffsetsRequest;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+
 use super::Shared;
-use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::error::ClientError;
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::ListOffsetsRequest;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 /// The timestamps that mean the two ends of a log.
 const LATEST: i64 = -1;

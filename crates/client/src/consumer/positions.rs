@@ -9,12 +9,12 @@ use std::time::Duration;
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::places::Place;
 use super::state::{Need, State};
 use super::{Consumer, ConsumerError, OffsetAndMetadata};
 use crate::admin::{ListedOffset, OffsetSpec, Results};
-use crate::common::topic_partition::TopicPartition;
 use crate::error::ClientError;
 use crate::retry::LONGEST_WAIT;
 

@@ -9,12 +9,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message, Reader, Writer};
+use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
+use ottla_wire::protocol::messages::{consumer_protocol_assignment as assignment, consumer_protocol_subscription as subscription};
 
 use super::assignors::Member;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::codec::{DecodeError, EncodeError, Message, Reader, Writer};
-use crate::protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
-use crate::protocol::messages::{consumer_protocol_assignment as assignment, consumer_protocol_subscription as subscription};
 
 fn versioned<M: Message>(message: &M) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();

@@ -14,10 +14,10 @@ use std::collections::BTreeSet;
 
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::state::{Handover, Permission, State, Subscription};
 use super::{RebalanceEvent, Shared};
-use crate::common::topic_partition::TopicPartition;
 use crate::group::Woken;
 
 impl State {

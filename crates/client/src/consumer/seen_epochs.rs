@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 
 struct Seen {
     epoch: i32,

@@ -4,13 +4,14 @@
 
 use std::time::Duration;
 
+use ottla_wire::common::clock::Clock;
+
 use super::ConsumerError;
 use super::assignors::Assignor;
 use super::fetched::Reading;
 use super::places::Place;
 use crate::admin::IsolationLevel;
 use crate::cluster::AutoCreate;
-use crate::common::clock::Clock;
 use crate::config::{ClientConfig, ConfigError};
 
 /// Where to continue if there is no position, or if it is out of range.

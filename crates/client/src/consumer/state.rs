@@ -11,17 +11,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::BatchError;
 
 use super::commits::{Position, Positions};
 use super::fetched::{Fetched, Visit};
 use super::places::Place;
 use super::seen_epochs::SeenEpochs;
 use super::{ConsumerError, ConsumerRecord, OffsetAndMetadata};
-use crate::common::pattern::Pattern;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::metadata::Metadata;
-use crate::protocol::batch::BatchError;
 
 /// How many responses of a partition may wait: the one that the caller is reading, and the next.
 pub(super) const MAX_WAITING: u32 = 2;

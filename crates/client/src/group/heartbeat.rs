@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{Woken, connection};
 use crate::cluster::{Cluster, CoordinatorKind};
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
-use crate::protocol::codec::Request;
-use crate::protocol::error_code::ErrorCode;
 use crate::retry::Recovery;
 
 /// The time limit for leaving the group.

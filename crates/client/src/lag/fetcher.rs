@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::messages::FetchRequest;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_wire::protocol::messages::fetch_response::FetchableTopicResponse;
 
 use crate::admin::IsolationLevel;
 use crate::cluster::Cluster;
-use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::consumer::peek::fetch_existing;
 use crate::group::classic::BoxFuture;
 use crate::pool::Use;
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::fetch_response::FetchableTopicResponse;
 
 const MAX_RESPONSE_BYTES: i32 = 4 << 20;
 /// A broker responds at once unless the records are in tiered storage.

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_request::FetchPartition;
+use ottla_wire::protocol::records::Records;
 
 use super::fetcher::Fetcher;
 use super::position::{NextRecord, Position, UnreadRecord};
 use crate::admin::IsolationLevel;
-use crate::common::topic_partition::TopicPartition;
 use crate::consumer::ConsumerRecord;
 use crate::consumer::fetched::{Fetched, Reading};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_request::FetchPartition;
-use crate::protocol::records::Records;
 
 /// The size of a partition's first fetch, which is the default `batch.size` of Java's producer.
 const FIRST_FETCH_BYTES: i32 = 16 << 10;

@@ -16,6 +16,11 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchBuilder, CompressionRatio};
+use ottla_wire::protocol::compression::Compression;
 
 use super::ProducerRecord;
 use super::batch::{Batch, BatchResult, Callback, Delivery, Listeners, Outcome};
@@ -23,13 +28,8 @@ use super::partitioner::{RoundRobin, Sticky, partition_for_key};
 use super::result_order::{Finished, ResultOrder};
 use super::sequences::{ProducerIdAndEpoch, REMEMBERED_BATCHES, Sequences};
 use super::transactions::Transactions;
-use crate::common::clock::Clock;
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
 use crate::error::ClientError;
 use crate::metadata::{Metadata, TopicMetadata};
-use crate::protocol::batch::{BATCH_OVERHEAD, BatchBuilder, CompressionRatio};
-use crate::protocol::compression::Compression;
 use crate::retry::Backoff;
 
 /// The settings for collecting records.
@@ -615,11 +615,11 @@ fn backing_off(batch: &Batch, leader_epoch: Option<i32>, backoff: &Backoff) -> O
 #[cfg(test)]
 mod tests {
     use tokio::sync::Semaphore;
+    use ottla_wire::common::clock::SystemClock;
+    use ottla_wire::protocol::messages::MetadataResponse;
+    use ottla_wire::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
     use super::*;
-    use crate::common::clock::SystemClock;
-    use crate::protocol::messages::MetadataResponse;
-    use crate::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
     const IDLE: Duration = Duration::from_secs(300);
 

@@ -5,12 +5,12 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchViewMut};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::sequences::Stamp;
-use crate::common::topic_partition::TopicPartition;
 use crate::error::{ApiError, ClientError};
-use crate::protocol::batch::{BatchBuilder, BatchError, BatchViewMut};
-use crate::protocol::error_code::ErrorCode;
 
 /// Where a record is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]

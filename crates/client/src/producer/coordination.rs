@@ -1,21 +1,19 @@
 //! Sends the requests of [`super::transactions`] to coordinators, without retries.
 
+use ottla_wire::common::topic_partition::by_topic;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use ottla_wire::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use ottla_wire::protocol::messages::{AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+
 use super::sequences::ProducerIdAndEpoch;
 use super::transactions::{EPOCH_BUMP_VERSION, Job, JobResponse, Offsets, Work};
 use crate::cluster::{Cluster, CoordinatorKind};
-use crate::common::topic_partition::by_topic;
-use crate::common::uuid::Uuid;
 use crate::conn::Connection;
 use crate::consumer::ConsumerGroupMetadata;
 use crate::error::ClientError;
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use crate::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
-use crate::protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest,
-    TxnOffsetCommitResponse,
-};
 
 /// The last versions of these requests that do not imply `transaction.version` 2. Later versions of
 /// AddPartitionsToTxn are only for brokers.

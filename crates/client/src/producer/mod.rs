@@ -43,21 +43,21 @@ use accumulator::{Accumulator, Appended, Gathering, largest_batch_of};
 use batch::{BatchResult, Callback, Outcome};
 pub use batch::{Delivery, DeliveryListener, FailureListener, RecordMetadata};
 pub use partitioner::{murmur2, partition_for_key};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchError, RecordHeader};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use sender::{Sender, Sending};
 use transactions::{AnnouncedVersion, Completion, Transactions};
-
 use super::cluster::{AutoCreate, Cluster};
 use super::config::ClientConfig;
 use super::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
 use super::error::{ApiError, ClientError, TransactionError};
 use super::metadata::TopicMetadata;
 use super::retry::Backoff;
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::batch::{BatchError, RecordHeader};
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
 
 /// A record to send. The producer copies its bytes into the batch.
 #[derive(Clone, Copy, Debug, Default)]

@@ -7,7 +7,8 @@
 //!
 //! Source: `BuiltInPartitioner`, `RoundRobinPartitioner`, `Utils.murmur2`.
 
-use crate::common::random::Random;
+use ottla_wire::common::random::Random;
+
 use crate::metadata::{Metadata, TopicMetadata};
 
 /// Returns the 32-bit MurmurHash2 of `data`, in Kafka's variant and with its seed.
@@ -151,11 +152,11 @@ impl Load {
 #[cfg(test)]
 mod tests {
     use tokio::time::Instant;
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_wire::protocol::error_code::ErrorCode;
 
     use super::*;
-    use crate::common::uuid::Uuid;
     use crate::metadata::PartitionMetadata;
-    use crate::protocol::error_code::ErrorCode;
 
     fn topic(leaders: &[Option<i32>]) -> TopicMetadata {
         let partitions = leaders.iter().enumerate().map(|(partition, leader)| PartitionMetadata {

@@ -9,9 +9,9 @@
 //!
 //! Source: `TransactionManager`, `TxnPartitionEntry`; KIP-98, KIP-360.
 
-use crate::common::uuid::Uuid;
-use crate::protocol::batch::{NO_SEQUENCE, decrement_sequence, increment_sequence};
-use crate::protocol::error_code::ErrorCode;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{NO_SEQUENCE, decrement_sequence, increment_sequence};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 /// How many batches of a producer a leader remembers in order to recognise duplicates.
 pub(super) const REMEMBERED_BATCHES: usize = 5;

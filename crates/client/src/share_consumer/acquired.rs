@@ -8,12 +8,13 @@
 
 use std::collections::VecDeque;
 
+use ottla_wire::protocol::batch::BatchError;
+use ottla_wire::protocol::messages::share_fetch_response::AcquiredRecords;
+
 use super::ShareRecord;
 use super::in_flight::Origin;
 use crate::consumer::ConsumerRecord;
 use crate::consumer::fetched::Fetched;
-use crate::protocol::batch::BatchError;
-use crate::protocol::messages::share_fetch_response::AcquiredRecords;
 
 pub(super) struct Acquired {
     pub(super) origin: Origin,

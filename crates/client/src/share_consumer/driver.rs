@@ -13,6 +13,11 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::share_fetch_response::{LeaderIdAndEpoch, PartitionData};
+use ottla_wire::protocol::messages::{MetadataResponse, ShareAcknowledgeResponse, ShareFetchResponse};
 
 use super::acknowledgements::Acknowledgements;
 use super::acquired::Acquired;
@@ -22,14 +27,9 @@ use super::state::{Assignment, Outgoing};
 use super::{Phase, ShareConsumerError, Shared, TopicIdPartition};
 use crate::admin::IsolationLevel;
 use crate::cluster::Topics;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::consumer::fetched::{Fetched, Reading};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::{Broker, Metadata};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::share_fetch_response::{LeaderIdAndEpoch, PartitionData};
-use crate::protocol::messages::{MetadataResponse, ShareAcknowledgeResponse, ShareFetchResponse};
 use crate::retry::{Recovery, recovery};
 
 const NOT_ANSWERED: &str = "Acknowledgement not successful due to invalid response from broker";
@@ -475,8 +475,8 @@ impl From<LeaderIdAndEpoch> for Leader {
     }
 }
 
-impl From<crate::protocol::messages::share_acknowledge_response::LeaderIdAndEpoch> for Leader {
-    fn from(it: crate::protocol::messages::share_acknowledge_response::LeaderIdAndEpoch) -> Leader {
+impl From<ottla_wire::protocol::messages::share_acknowledge_response::LeaderIdAndEpoch> for Leader {
+    fn from(it: ottla_wire::protocol::messages::share_acknowledge_response::LeaderIdAndEpoch) -> Leader {
         Leader(it.leader_id, it.leader_epoch)
     }
 }

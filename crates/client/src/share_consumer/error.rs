@@ -1,10 +1,11 @@
 //! Why a share consumer's call fails.
 
-use crate::common::topic_partition::TopicPartition;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::BatchError;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use crate::config::ConfigError;
 use crate::error::ClientError;
-use crate::protocol::batch::BatchError;
-use crate::protocol::error_code::ErrorCode;
 
 /// Why a share consumer's call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::acknowledgements::{AcknowledgeType, Acknowledgements};
 use super::{ShareRecord, TopicIdPartition};
-use crate::common::topic_partition::TopicPartition;
 
 /// Where records came from: only the broker that acquired them takes their acknowledgements.
 pub(super) type Origin = (TopicIdPartition, i32);

@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::state::Assignment;
 use super::{Phase, Shared};
 use crate::error::{ApiError, ClientError};
 use crate::group::Woken;
 use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn, refused};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;

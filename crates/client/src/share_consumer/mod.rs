@@ -31,17 +31,18 @@ use tokio::time::{Instant, timeout_at};
 
 pub use self::acknowledgements::AcknowledgeType;
 pub use self::error::ShareConsumerError;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use self::settings::Settings;
 use self::state::{Outgoing, State};
 use super::cluster::Cluster;
 use super::config::ClientConfig;
 use crate::admin::Results;
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::consumer::ConsumerRecord;
 use crate::error::ClientError;
-use crate::protocol::error_code::ErrorCode;
 
 /// Kafka's default limit for closing a share consumer.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,18 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_wire::common::topic_partition::by_topic;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use ottla_wire::protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse, share_acknowledge_request, share_fetch_request};
+
 use super::acknowledgements::Acknowledgements;
 use super::session::Session;
 use super::{Shared, TopicIdPartition};
-use crate::common::topic_partition::by_topic;
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-use crate::protocol::messages::{
-    ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse, share_acknowledge_request,
-    share_fetch_request,
-};
 
 /// The first version of ShareFetch that can limit the number of records.
 const RECORD_LIMIT_VERSION: i16 = 2;

@@ -8,9 +8,10 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::TopicIdPartition;
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
 
 const INITIAL_EPOCH: i32 = 0;
 /// Ends a session.
@@ -74,8 +75,8 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::topic_partition::TopicPartition;
     use super::*;
-    use crate::common::topic_partition::TopicPartition;
 
     fn partition(number: i32, id: u128) -> TopicIdPartition {
         TopicIdPartition { topic_partition: TopicPartition::new("t", number), topic_id: Uuid::from_u128(id) }

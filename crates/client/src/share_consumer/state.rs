@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 
 use super::acknowledgements::Acknowledgements;
 use super::acquired::{Acquired, Item};
 use super::in_flight::{InFlight, Origin};
 use super::{ShareConsumerError, ShareRecord};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::error::ClientError;
 
 /// Partitions by topic id.

@@ -28,5 +28,3 @@ pub mod share;
 pub mod timers;
 pub mod transaction;
 
-use ottla_log::metadata;
-use ottla_wire::{common, protocol};

@@ -28,11 +28,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_log::internal::Task;
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::protocol::codec::EncodeError;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::timers::Now;
-use crate::common::clock::Clock;
-use crate::protocol::codec::EncodeError;
-use crate::protocol::error_code::ErrorCode;
 use reads::{Question, Read, Reads, View};
 use shard_task::ShardTask;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::common::uuid::Uuid;
+use ottla_wire::common::uuid::Uuid;
 pub use crate::metadata::config::lookup::broker_definition;
 use crate::metadata::config::{ConfigError, rules};
 use crate::metadata::delta::MetadataDelta;
@@ -39,7 +39,7 @@ pub mod tier {
 
 /// The parts of a leader's validation that a further check of a client's records shares.
 pub mod validation {
-    use crate::protocol::batch::{BatchView, DecompressionLimits};
+    use ottla_wire::protocol::batch::{BatchView, DecompressionLimits};
     use crate::storage::config::LogConfig;
     use crate::storage::errors::{AppendError, RecordError};
     use crate::storage::inflate::{Content, Inflaters};

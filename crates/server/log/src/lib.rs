@@ -11,4 +11,3 @@ pub mod raft;
 pub mod storage;
 mod workers;
 
-use ottla_wire::{common, protocol};

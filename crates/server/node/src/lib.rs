@@ -50,7 +50,3 @@ pub mod internal {
     }
 }
 
-use ottla_client as client;
-use ottla_log::{metadata, raft, storage};
-use ottla_security as security;
-use ottla_wire::{common, protocol};

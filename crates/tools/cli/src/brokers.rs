@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, DescribedBroker};
 
-use crate::client::ClientError;
-use crate::client::admin::{Admin, DescribedBroker};
 use crate::exit::Failure;
 use crate::session::Session;
 

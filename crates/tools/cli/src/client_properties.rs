@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use crate::common::properties::{self, PropertiesFile};
+use ottla_wire::common::properties::{self, PropertiesFile};
+
 use crate::connect_error::ConnectError;
 
 /// The properties that tell an admin client where to connect first.

@@ -9,6 +9,10 @@ mod waiting;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_client::admin::Admin;
+use ottla_client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, ProfileChooser};
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::args::{FORMER_COMMAND_CONFIG, Options};
 use super::client_properties::{BOOTSTRAP_PROPERTIES, read_file};
 use super::connect_error::has_no_address;
@@ -16,9 +20,6 @@ use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::java_exception;
 use super::profile;
 use super::session::{Session, runtime};
-use crate::client::admin::Admin;
-use crate::client::{ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, ProfileChooser};
-use crate::protocol::error_code::ErrorCode;
 
 pub use super::client_properties::read_properties;
 pub use super::connect_error::{ConnectError, NO_ADMIN_CLIENT, advice, in_kafkas_words, is_unresolvable, unwrapped};

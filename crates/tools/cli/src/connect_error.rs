@@ -2,13 +2,14 @@
 
 use std::io;
 
-use crate::client::conn::{self, ConnectFailures, RequestError};
-use crate::client::consumer::ConsumerError;
-use crate::client::{ClientError, ConfigError};
-use crate::common::properties;
+use ottla_client::conn::{self, ConnectFailures, RequestError};
+use ottla_client::consumer::ConsumerError;
+use ottla_client::{ClientError, ConfigError};
+use ottla_wire::common::properties;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use crate::exit::Failure;
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::error_code::ErrorCode;
 
 /// Why no configuration could be built.
 #[derive(Debug, thiserror::Error)]

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, Write};
 use std::sync::{Mutex, PoisonError};
 
-use crate::common::inert;
+use ottla_wire::common::inert;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {

@@ -10,7 +10,7 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
-pub use crate::common::errors::one_line;
+pub use ottla_wire::common::errors::one_line;
 
 /// A process's exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,8 +107,8 @@ pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use anyhow::Context;
+    use super::*;
 
     #[test]
     fn a_closed_pipe_is_found_below_its_context() {

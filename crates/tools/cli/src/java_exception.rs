@@ -1,14 +1,15 @@
 //! Failed calls, together with the messages that Kafka's tools print for them. A message depends on
 //! how many Java exceptions wrap the error.
 
-use crate::client::ClientError;
-use crate::client::admin::Results;
-use crate::client::conn::AuthenticationError;
-use crate::client::consumer::ConsumerError;
-use crate::common::topic_partition::TopicPartition;
+use ottla_client::ClientError;
+use ottla_client::admin::Results;
+use ottla_client::conn::AuthenticationError;
+use ottla_client::consumer::ConsumerError;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use crate::connect_error::{CONFIG_EXCEPTION, ConnectError, NO_ADMIN_CLIENT, has_no_address, is_unresolvable};
 use crate::exit::{Failure, one_line};
-use crate::protocol::error_code::ErrorCode;
 
 /// The package of most of Kafka's exceptions.
 const ERRORS: &str = "org.apache.kafka.common.errors";
@@ -171,8 +172,8 @@ pub fn check_altered(outcomes: Results<TopicPartition, ()>) -> anyhow::Result<()
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::error_code::ErrorCode;
     use super::*;
-    use crate::protocol::error_code::ErrorCode;
 
     #[test]
     fn context_does_not_hide_kafkas_words() {

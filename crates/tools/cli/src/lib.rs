@@ -44,6 +44,3 @@ pub mod select;
 pub mod terminal;
 pub mod time;
 
-use ottla_client as client;
-use ottla_wire::common::suggest;
-use ottla_wire::{common, protocol};

@@ -5,8 +5,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::client::ClientError;
-use crate::client::conn::ConnectError;
+use ottla_client::ClientError;
+use ottla_client::conn::ConnectError;
+
 use crate::client_properties::BOOTSTRAP_PROPERTIES;
 
 /// Where `ottla serve` listens unless it is told otherwise.
@@ -52,8 +53,8 @@ impl LocalBroker {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::conn::{ConnectFailure, ConnectFailures};
     use super::*;
-    use crate::client::conn::{ConnectFailure, ConnectFailures};
 
     fn refused_at(server: &str) -> ClientError {
         let error = ConnectError::Io("connection refused".to_owned());

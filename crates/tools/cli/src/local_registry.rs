@@ -11,9 +11,9 @@ use hyper::Request;
 use ottla_security::internal::http_client::{HttpClient, Limits};
 use ottla_serdes::internal::{self as serdes, Registry};
 use serde_json::Value;
+use ottla_client::{ClientConfig, ClientKind, Cluster};
 
 use crate::args::Options;
-use crate::client::{ClientConfig, ClientKind, Cluster};
 use crate::session::Session;
 use crate::{local_broker, schema_registry};
 

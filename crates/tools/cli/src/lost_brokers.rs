@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
+use ottla_client::Cluster;
+use ottla_client::internal::{Reachability, reachability};
+use ottla_client::lost_brokers::LostBrokers;
 
 use super::advertised;
 use super::session::Session;
 use super::terminal::printable;
-use crate::client::Cluster;
-use crate::client::internal::{Reachability, reachability};
-use crate::client::lost_brokers::LostBrokers;
 
 /// A shorter outage, such as a broker's quick restart, is not reported.
 const GRACE: Duration = Duration::from_secs(1);

@@ -11,10 +11,10 @@ use comfy_table::{Attribute, Cell, CellAlignment, Color, ContentArrangement, Tab
 use ottla_wire::internal::Collect;
 use serde::Serialize;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+use ottla_wire::common::inert;
 
 use super::session::Session;
 use super::terminal::own;
-use crate::common::inert;
 
 pub use super::format::Format;
 pub use super::terminal::printable;

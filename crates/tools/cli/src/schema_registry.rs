@@ -240,7 +240,7 @@ mod tests {
 
     /// Returns the values of the chosen properties, in the order of their keys.
     fn chosen(given: &str, variable: Option<&str>, profile: &str, by: ChosenBy) -> String {
-        let parse = |text| crate::common::properties::parse(text).unwrap();
+        let parse = |text| ottla_wire::common::properties::parse(text).unwrap();
         match choose(parse(given), variable, Some(&ChosenProfile { name: "prod", properties: &parse(profile), by })) {
             Ok(found) => found.unwrap_or_default().0.into_values().collect::<Vec<_>>().join(" "),
             Err(error) => error.to_string(),
@@ -264,7 +264,7 @@ mod tests {
     fn a_files_login_goes_only_to_the_registry_that_the_file_names() {
         let login = |file: &str, url: &str| {
             let typed = Properties::from([(URL.to_owned(), url.to_owned())]);
-            let (merged, is_withheld) = merge(vec![crate::common::properties::parse(file).unwrap(), typed]);
+            let (merged, is_withheld) = merge(vec![ottla_wire::common::properties::parse(file).unwrap(), typed]);
             (merged.contains_key(USER_INFO), is_withheld)
         };
         assert_eq!(login(PROFILE, "https://other"), (false, true));

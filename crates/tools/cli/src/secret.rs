@@ -4,11 +4,11 @@ use std::io::{self, BufRead, Write};
 
 use anyhow::Context;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
+use ottla_wire::common::text;
 
 use super::connect_error::ConnectError;
 use super::exit::Failure;
 use super::session::Session;
-use crate::common::text;
 
 /// Returns the password in a file. The file must have a single line, and a line end after it is
 /// ignored.

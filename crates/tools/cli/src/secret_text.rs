@@ -1,6 +1,6 @@
 //! Recognizes secrets in `NAME=VALUE` texts by their names, and keeps them out of messages.
 
-use crate::client::security::internal::{is_command, split_command};
+use ottla_client::security::internal::{is_command, split_command};
 
 /// The text in place of a secret.
 pub const HIDDEN: &str = "[hidden]";

@@ -6,12 +6,12 @@
 //! ([`to_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source: `TopicFilter.IncludeList`,
 //! `Topic.isInternal`.
 
-use crate::client::Admin;
-use crate::common::pattern::Pattern;
-use crate::common::topic_name;
+use ottla_client::Admin;
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::common::{topic_name, suggest};
+
 use crate::exit::Failure;
-use crate::protocol::error_code::ErrorCode;
-use crate::suggest;
 
 /// The properties of a topic that matter for the selection.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,6 +18,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use ottla_wire::internal::Collect;
+use ottla_client::internal::{Reachability, UnreachableListeners, reachability};
+use ottla_client::{ClientError, Cluster};
+use ottla_wire::common::{inert, loggers};
 
 use super::args::Options;
 use super::connect_error::{self, ConnectError};
@@ -28,9 +31,6 @@ use super::local_broker::{self, LocalBroker};
 use super::progress::{self, Accompanied, Boxed};
 use super::terminal::{Guarded, printable};
 use super::{advertised, denied, java_exception, secret_text};
-use crate::client::internal::{Reachability, UnreachableListeners, reachability};
-use crate::client::{ClientError, Cluster};
-use crate::common::{inert, loggers};
 
 /// The time after which the user gets a notice if a cluster does not answer, or a topic does not
 /// exist.

@@ -10,8 +10,7 @@ use std::io::{self, Write};
 use std::sync::OnceLock;
 
 use memchr::memmem;
-
-use crate::common::inert;
+use ottla_wire::common::inert;
 
 /// The mark around the tools' own codes. It exists only if standard output is guarded, because
 /// nothing would remove it otherwise.

@@ -11,17 +11,17 @@ use std::io::Write;
 use clap::Command;
 use ottla_wire::internal::Collect;
 use serde::Serialize;
-
-use super::args::{self, Options, connection_args};
-use super::brokers::Registered;
-use super::exit::{Exit, Failure};
-use super::output::{Format, Table, TableCell, Tone, number, paint, print_json, text};
-use super::session::Session;
-use super::{Parser, Tool, connect, java_exception};
-use crate::client::admin::Admin;
-use crate::client::metadata::Broker;
-use crate::protocol::api_key::{self, ApiKey};
-use crate::protocol::codec::VersionRange;
+use ottla_cli::args::{self, Options, connection_args};
+use ottla_cli::brokers::Registered;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, Table, TableCell, Tone, number, paint, print_json, text};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception};
+use ottla_client::admin::Admin;
+use ottla_client::metadata::Broker;
+use ottla_wire::protocol::api_key::{self, ApiKey};
+use ottla_wire::protocol::codec::VersionRange;
 
 pub(super) const TOOL: Tool = Tool { name: "kafka-broker-api-versions", parser: Parser::Jopt, command, run };
 

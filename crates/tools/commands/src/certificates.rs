@@ -8,12 +8,11 @@ use std::path::Path;
 use clap::{Arg, Command, ValueHint};
 use ottla_security::certificates::{ADMIN, Directory, Request, Validity};
 use serde_json::{Value, json};
-
-use super::args::{self, value, with_general_args};
-use super::exit::{Exit, Usage};
-use super::output::{Format, print_json};
-use super::session::Session;
-use super::time::local_minute;
+use ottla_cli::args::{self, value, with_general_args};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::time::local_minute;
 
 const MAX_DAYS: u32 = 3650;
 

@@ -13,21 +13,20 @@ use clap::Command;
 use ottla_wire::internal::Collect;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
-
-use super::args::{self, Options, connection_args, value};
-use super::connect::{self, ConnectError};
-use super::exit::{Exit, Failure, Usage};
-use super::output::{Format, print_json};
-use super::session::{Session, runtime};
-use super::{Parser, Tool};
-use crate::client::admin::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpec};
-use crate::client::consumer::Consumer;
-use crate::client::producer::{Producer, ProducerRecord};
-use crate::client::{ClientConfig, ClientError, ClientKind};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::DescribeAclsRequest;
+use ottla_cli::args::{self, Options, connection_args, value};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_client::admin::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpec};
+use ottla_client::consumer::Consumer;
+use ottla_client::producer::{Producer, ProducerRecord};
+use ottla_client::{ClientConfig, ClientError, ClientKind};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::DescribeAclsRequest;
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-client-compatibility", parser: Parser::Argparse4j, command, run };
 
@@ -124,7 +123,7 @@ impl Request {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
     let tried = runtime()?.block_on(request.test(session));
-    let failure = tried.err().map(|error| crate::exit::one_line(&error));
+    let failure = tried.err().map(|error| ottla_cli::exit::one_line(&error));
     match &failure {
         _ if session.format() == Format::Json => print_json(session, &json!({"success": failure.is_none(), "error": failure}))?,
         None => writeln!(session.out, "SUCCESS.")?,

@@ -11,16 +11,17 @@ use std::io::Write;
 
 use clap::Command;
 use serde_json::{Value, json};
-
-use super::args::{self, Options, connection_args, flag, value};
-use super::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
-use super::output::{Cut, Format, Table, TableCell, number, print_json, text};
-use super::session::Session;
-use super::{Parser, Tool, connect, suggest, time};
-use crate::client::ClientError;
-use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, Results};
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
+use ottla_cli::args::{self, Options, connection_args, flag, value};
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, time};
+use ottla_wire::common::suggest;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, Results};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-client-metrics", parser: Parser::Jopt, command, run };
 

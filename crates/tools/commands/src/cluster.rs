@@ -20,17 +20,19 @@ use std::io::Write;
 use clap::Command;
 use serde::Serialize;
 use serde_json::json;
+use ottla_cli::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, former_command_config, value};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, DescribedBroker};
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, former_command_config, value};
-use super::exit::{Exit, Failure, Usage};
-use super::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
-use super::session::Session;
-use super::{Parser, Tool, broker_api_versions, connect};
-use crate::client::ClientError;
-use crate::client::admin::{Admin, DescribedBroker};
+use super::broker_api_versions;
 use crate::moves::{self, guard};
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::error_code::ErrorCode;
 use plan::{Goal, Request};
 
 pub(super) const TOOL: Tool = Tool { name: "kafka-cluster", parser: Parser::Argparse4jOrFail, command, run };

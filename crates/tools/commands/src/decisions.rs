@@ -9,20 +9,21 @@ use std::rc::Rc;
 
 use ottla_security::acl::Resource;
 use serde_json::Value;
+use ottla_cli::brokers::Registered;
+use ottla_client::admin::{AclBinding, Admin, ElectionType, GroupType, ProducerState, TopicPartitionInfo};
+use ottla_client::{ClientConfig, TopicPartition};
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::acls::ResourceType;
 
 use crate::acls::explain;
-use crate::brokers::Registered;
-use crate::client::admin::{AclBinding, Admin, ElectionType, GroupType, ProducerState, TopicPartitionInfo};
-use crate::client::{ClientConfig, TopicPartition};
-use crate::exit::Failure;
 use crate::group_tools::partitions::check_partitions;
 use crate::group_tools::target::{self, Committed, Target};
 use crate::moves::guard::{self, Placement};
 use crate::moves::stalls;
 use crate::moves::summary::Move;
-use crate::protocol::acls::ResourceType;
 pub use crate::schemas::decisions::{SchemaVerdict, assess_schema, level_of_subject, schema_deletion, schema_diff};
-use crate::session::Session;
+use ottla_cli::session::Session;
+
 use crate::streams_groups::offsets::committed_in_inputs;
 
 /// A transaction that no coordinator knows hangs once it is this old.

@@ -14,18 +14,18 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use clap::Command;
 use serde_json::json;
-
-use super::args::{self, Options, connection_args, flag, optional_value};
-use super::exit::{Exit, Failure, Usage};
-use super::output::{Cut, Format, Table, TableCell, Tone, print_json, text};
-use super::secret_text::HIDDEN;
-use super::session::Session;
-use super::time::local_minute;
-use super::{Parser, Tool, connect, secret};
-use crate::client::ClientError;
-use crate::client::admin::{Admin, DelegationToken, KafkaPrincipal};
-use crate::common::clock::{Clock, SystemClock};
-use crate::protocol::error_code::ErrorCode;
+use ottla_cli::args::{self, Options, connection_args, flag, optional_value};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, print_json, text};
+use ottla_cli::secret_text::HIDDEN;
+use ottla_cli::session::Session;
+use ottla_cli::time::local_minute;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, secret};
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, DelegationToken, KafkaPrincipal};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 pub(super) const TOOL: Tool = Tool { name: "kafka-delegation-tokens", parser: Parser::Jopt, command, run };
 

@@ -3,12 +3,11 @@
 use std::io::Write;
 
 use serde_json::{Map, Value, json};
-
-use crate::client::admin::Admin;
-use crate::exit::{Exit, Failure};
-use crate::metadata::features::{FEATURES, Feature, LATEST_METADATA_VERSION, METADATA_VERSION, MetadataVersion, NEW_CLUSTER};
-use crate::output::{Format, print_json};
-use crate::session::Session;
+use ottla_client::admin::Admin;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_log::metadata::features::{FEATURES, Feature, LATEST_METADATA_VERSION, METADATA_VERSION, MetadataVersion, NEW_CLUSTER};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
 
 /// The metadata.version of a new cluster for which nobody names a release.
 pub(crate) const DEFAULT_RELEASE: MetadataVersion = MetadataVersion(NEW_CLUSTER[0].1);

@@ -12,15 +12,17 @@ use std::io::Write;
 use clap::Command;
 use serde::Serialize;
 use serde_json::{Value, json};
+use ottla_cli::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, value};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
+use ottla_wire::common::suggest;
+use ottla_client::admin::{Admin, FeatureMetadata, FeatureUpdate, UpgradeType};
+use ottla_log::metadata::features::{FEATURES, METADATA_VERSION};
 
-use super::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, value};
-use super::exit::{Exit, Failure, Usage};
 use super::feature_levels::{self, KnownLevels, Wording};
-use super::output::{Format, Table, TableCell, Tone, number, print_json, text};
-use super::session::Session;
-use super::{Parser, Tool, connect, suggest};
-use crate::client::admin::{Admin, FeatureMetadata, FeatureUpdate, UpgradeType};
-use crate::metadata::features::{FEATURES, METADATA_VERSION};
 
 pub(super) const TOOL: Tool = Tool { name: "kafka-features", parser: Parser::Argparse4j, command, run };
 
@@ -148,7 +150,7 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
     if let Some(id) = node.filter(|id| *id < 0) {
         return Err(Failure::new(format!("Invalid node id {id}: must be non-negative.")).into());
     }
-    crate::brokers::require(session, admin, node).await?;
+    ottla_cli::brokers::require(session, admin, node).await?;
     let FeatureMetadata { finalized, finalized_epoch, supported } = admin.describe_features(node).await?;
     let features = supported.iter().map(|(feature, range)| Described {
         feature,

@@ -10,17 +10,18 @@ use std::io::Write;
 use clap::Command;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
+use ottla_cli::args::{self, Options, connection_args, flag, listed, value};
+use ottla_client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::select::{self, Candidate};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception, time};
 
-use crate::args::{self, Options, connection_args, flag, listed, value};
-use crate::client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Exit, Failure, Usage, is_broken_pipe};
-use crate::output::{Cut, Format, Table, TableCell, number, print_json, text};
-use crate::select::{self, Candidate};
-use crate::session::{Session, runtime};
 use crate::topic_partitions::{self, Partitions};
-use crate::{Parser, Tool, connect, java_exception, time};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-get-offsets", parser: Parser::Jopt, command, run };
 

@@ -7,17 +7,17 @@ use std::io::Write;
 
 use clap::Command;
 use serde::Serialize;
+use ottla_cli::args::{self, Options, connection_args, flag, value};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
+use ottla_cli::output::{Cut, Format, Table, TableCell, pad, print_json, text, widest};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupListing, GroupState, GroupType, ListGroupsFilter};
 
-use super::args::{self, Options, connection_args, flag, value};
-use super::connect::{self, ConnectError};
-use super::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
 use super::group_tools::TIMEOUT_MS;
 use super::group_tools::list::state_tone;
-use super::output::{Cut, Format, Table, TableCell, pad, print_json, text, widest};
-use super::session::{Session, runtime};
-use super::{Parser, Tool};
-use crate::client::ClientError;
-use crate::client::admin::{Admin, GroupListing, GroupState, GroupType, ListGroupsFilter};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-groups", parser: Parser::JoptWithRequired, command, run };
 

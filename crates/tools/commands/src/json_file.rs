@@ -11,10 +11,9 @@ use std::str::FromStr;
 
 use ottla_cli::json_fields::refuse_repeated_fields;
 use serde_json::Value;
-
-use crate::common::{text, topic_name};
-use crate::exit::{Failure, excerpt};
-use crate::{java_json, suggest};
+use ottla_cli::exit::{Failure, excerpt};
+use ottla_cli::java_json;
+use ottla_wire::common::{text, topic_name, suggest};
 
 /// A value in a file, together with its place.
 #[derive(Clone, Debug)]

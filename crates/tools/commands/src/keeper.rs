@@ -5,11 +5,10 @@
 
 use ottla_wire::internal::connect_records;
 use serde_json::value::RawValue;
-
-use crate::client::admin::{Admin, IsolationLevel, OffsetSpec};
-use crate::client::cluster::AutoCreate;
-use crate::client::internal::{Peek, peek};
-use crate::client::{ClientError, TopicPartition};
+use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::internal::{Peek, peek};
+use ottla_client::{ClientError, TopicPartition};
 
 /// Connect's topics have at most 25 partitions, unless somebody has chosen more.
 const SAMPLED_PARTITIONS: usize = 25;

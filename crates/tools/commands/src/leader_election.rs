@@ -12,18 +12,20 @@ use std::io::Write;
 use clap::Command;
 use ottla_wire::internal::Collect;
 use serde_json::json;
+use ottla_cli::args::{self, Options, connection_args, file, flag, former_command_config, value};
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::output::{Format, Table, TableCell, number, print_json, text};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception};
+use ottla_wire::common::suggest;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, ElectionType, TopicPartitionInfo};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::args::{self, Options, connection_args, file, flag, former_command_config, value};
-use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::group_tools::partitions::check_existence;
 use super::json_file::{self, Node};
-use super::output::{Format, Table, TableCell, number, print_json, text};
-use super::session::Session;
-use super::{Parser, Tool, connect, java_exception, suggest};
-use crate::client::ClientError;
-use crate::client::admin::{Admin, ElectionType, TopicPartitionInfo};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
 
 pub(super) const TOOL: Tool = Tool { name: "kafka-leader-election", parser: Parser::Jopt, command, run };
 
@@ -269,7 +271,7 @@ async fn elect(
             writeln!(session.out, "Error completing leader election ({election}) for partition: {partition}: {exception}")?;
         } else if let Some((_, id)) = down.iter().find(|(it, _)| it == partition && error.is(ErrorCode::PreferredLeaderNotAvailable)) {
             session
-                .report(&Failure::new(format!("{partition}: {error}")).caused_by(error).advise(crate::brokers::down(*id).message).into());
+                .report(&Failure::new(format!("{partition}: {error}")).caused_by(error).advise(ottla_cli::brokers::down(*id).message).into());
         } else {
             session.report(&explained(partition, error).into());
         }
@@ -282,7 +284,7 @@ async fn elect(
 
 /// Returns those partitions whose first replica is on a broker that is down, each with that broker.
 async fn down_preferred(admin: &Admin, partitions: impl Iterator<Item = &TopicPartition>) -> Vec<(TopicPartition, i32)> {
-    let down = crate::brokers::Registered::of(admin).await.map(|registered| registered.down()).unwrap_or_default();
+    let down = ottla_cli::brokers::Registered::of(admin).await.map(|registered| registered.down()).unwrap_or_default();
     let topics: BTreeSet<String> = partitions.filter(|_| !down.is_empty()).map(|partition| partition.topic.clone()).collect_set();
     let mut found = Vec::new();
     for (topic, described) in admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await {

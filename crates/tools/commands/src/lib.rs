@@ -84,7 +84,7 @@ use std::process::ExitCode;
 
 use clap::Command;
 
-// The tools reach these modules of other crates as `crate::args`, `crate::client` and so on.
+// The tools reach these modules of other crates as `ottla_cli::args`, `ottla_client` and so on.
 use ottla_cli::help::{help, operands, version};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{
@@ -100,7 +100,6 @@ use ottla_record_tools::{
 use ottla_wire::common::suggest;
 use ottla_wire::internal::java::number as java_number;
 use ottla_wire::{common, protocol};
-
 use session::Session;
 
 pub use ottla_cli::exit::Exit;

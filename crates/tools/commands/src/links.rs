@@ -9,11 +9,11 @@ use std::path::Path;
 
 use anyhow::Context;
 use clap::{Arg, Command, ValueHint};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::session::Session;
+use ottla_wire::common::inert::shell_word;
 
 use super::TOOLS;
-use super::exit::{Exit, Failure};
-use super::session::Session;
-use crate::common::inert::shell_word;
 
 /// The beginning of every wrapper script, by which a later run recognizes it. `packaging/tool.sh`
 /// begins in the same way.
@@ -39,7 +39,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let Some(words) = super::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(words) = ottla_cli::help::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let dir = Path::new(&words[0]);
     let program = ottla_wire::internal::process::program().context("cannot find this executable")?;
     if dir.exists() && !dir.is_dir() {

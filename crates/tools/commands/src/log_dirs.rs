@@ -13,14 +13,14 @@ use clap::Command;
 use indicatif::HumanBytes;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
-
-use crate::args::{self, Options, connection_args, flag, value};
-use crate::brokers::Registered;
-use crate::client::admin::{LogDirDescription, Results};
-use crate::exit::{Exit, Failure, Usage, is_broken_pipe};
-use crate::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
-use crate::session::{Session, runtime};
-use crate::{Parser, Tool, connect, java_exception, java_json};
+use ottla_cli::args::{self, Options, connection_args, flag, value};
+use ottla_cli::brokers::Registered;
+use ottla_client::admin::{LogDirDescription, Results};
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception, java_json};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-log-dirs", parser: Parser::Jopt, command, run };
 

@@ -3,11 +3,12 @@
 //!
 //! Invariant: a script and Kafka's forms get no question from here, and send no further request.
 
-use crate::args::Options;
-use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+
 use crate::keeper::Keeper;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 /// Returns whether a new value lets the brokers delete records that they keep now. `old` is `None`
 /// if it is not known, and `new` if the value is removed.
@@ -86,7 +87,7 @@ pub(crate) async fn confirm(
         }
         doubtful.extend(has_warned.then_some(what));
     }
-    if doubtful.is_empty() { Ok(true) } else { session.confirm(&format!("Change {}?", crate::args::listed(doubtful, "and")), false) }
+    if doubtful.is_empty() { Ok(true) } else { session.confirm(&format!("Change {}?", ottla_cli::args::listed(doubtful, "and")), false) }
 }
 
 #[cfg(test)]

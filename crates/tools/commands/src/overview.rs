@@ -3,10 +3,10 @@
 
 use std::io::{self, Write};
 
-use crate::exit::Usage;
-use crate::output::{Tone, paint, widest, wrapped};
-use crate::session::Session;
-use crate::suggest;
+use ottla_cli::exit::Usage;
+use ottla_cli::output::{Tone, paint, widest, wrapped};
+use ottla_cli::session::Session;
+use ottla_wire::common::suggest;
 
 /// A command, its purpose and, if it is a short command, Kafka's tool behind it.
 type Row = (&'static str, &'static str, &'static str);

@@ -8,19 +8,17 @@ use std::time::Duration;
 
 use clap::{Arg, Command};
 use ottla_cli::profile::{Entry, Profiles, active};
-use ottla_cli::schema_registry;
 use ottla_security::internal::{PASSWORD_COMMAND, TOKEN_COMMAND, split_command};
 use ottla_wire::internal::Collect;
 use serde_json::json;
-
-use super::args::{self, Options, file, flag, value};
-use super::connect;
-use super::exit::{Exit, Failure, Usage};
-use super::output::{self, Format, Table, TableCell, Tone, text};
-use super::secret_text::shown_value;
-use super::session::{Session, runtime};
-use crate::client::internal::{CONNECT_TO, prepare_login};
-use crate::client::{Admin, ClientConfig, ClientKind};
+use ottla_cli::args::{self, Options, file, flag, value};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{self, Format, Table, TableCell, Tone, text};
+use ottla_cli::secret_text::shown_value;
+use ottla_cli::session::{Session, runtime};
+use ottla_client::internal::{CONNECT_TO, prepare_login};
+use ottla_client::{Admin, ClientConfig, ClientKind};
+use ottla_cli::{schema_registry, connect};
 
 /// How long `create` and `use` wait for the cluster of a profile with a guard.
 const MEET_WITHIN: Duration = Duration::from_secs(2);
@@ -261,7 +259,7 @@ fn changes(entry: &Entry) -> (&'static str, Tone) {
 fn servers(entry: &Entry) -> String {
     match entry.merged() {
         Ok(properties) => properties.get("bootstrap.servers").cloned().unwrap_or_else(|| "-".to_owned()),
-        Err(error) => crate::exit::one_line(&error),
+        Err(error) => ottla_cli::exit::one_line(&error),
     }
 }
 
@@ -315,7 +313,7 @@ fn show(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> 
     if let Some(file) = &entry.file {
         writeln!(session.out, "# file: {file}")?;
     }
-    let properties = entry.merged().map_err(|error| Failure::new(crate::exit::one_line(&error)))?;
+    let properties = entry.merged().map_err(|error| Failure::new(ottla_cli::exit::one_line(&error)))?;
     for (key, value) in shown(&properties) {
         writeln!(session.out, "{key}={value}")?;
     }

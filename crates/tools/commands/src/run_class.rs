@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::ffi::OsString;
 
 use clap::{Arg, Command};
-
-use super::args::{self, Options};
-use super::exit::{Exit, Failure, Usage};
-use super::session::Session;
-use super::{Parser, Tool, suggest};
+use ottla_cli::args::{self, Options};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_wire::common::suggest;
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-run-class", parser: Parser::Jopt, command, run };
 

@@ -18,9 +18,8 @@ use rustix::termios::{self, InputModes, LocalModes, OptionalActions, SpecialCode
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Interval, MissedTickBehavior};
-
-use crate::exit::Exit;
-use crate::signals::HUNG_UP;
+use ottla_cli::exit::Exit;
+use ottla_cli::signals::HUNG_UP;
 
 /// What happened at the terminal.
 pub(crate) enum Event {
@@ -266,7 +265,7 @@ mod tests {
     #[test]
     fn a_panic_on_another_thread_restores_the_terminal_first_and_ends_the_command() {
         if std::env::var_os(IN_CHILD).is_some() {
-            return crate::session::runtime().unwrap().block_on(async {
+            return ottla_cli::session::runtime().unwrap().block_on(async {
                 let mut screen = Screen::open().unwrap();
                 std::thread::spawn(|| panic!("on purpose"));
                 assert!(matches!(screen.event().await, Event::Ended(PANICKED)));

@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_tiered_storage::report::{self, Sizes, TierReport};
 use ottla_wire::internal::Collect;
-
-use crate::client::TopicPartition;
-use crate::client::admin::{Admin, IsolationLevel, OffsetSpec};
-use crate::common::topic_partition::by_topic;
-use crate::protocol::messages::DescribeLogDirsRequest;
-use crate::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use ottla_client::TopicPartition;
+use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_wire::common::topic_partition::by_topic;
+use ottla_wire::protocol::messages::DescribeLogDirsRequest;
+use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 
 /// Returns the sizes that the leaders tell. Apache Kafka tells none.
 pub async fn tier_sizes(admin: &Admin, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, Sizes> {

@@ -6,9 +6,9 @@
 
 use std::ops::Range;
 
-use crate::args::Options;
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Usage;
+use ottla_cli::args::Options;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Usage;
 
 /// More partitions than a topic can have. A range of this length is a typing mistake.
 const TOO_MANY: usize = 1_000_000;
@@ -103,8 +103,8 @@ fn parse_as_kafka(argument: &str) -> Result<Vec<TopicPartition>, Usage> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_cli::args;
     use super::*;
-    use crate::args;
 
     fn parsed(argument: &str, is_compat: bool) -> Result<Vec<String>, String> {
         let options = Options::parse(args::command("t", ""), &[], is_compat).unwrap();

@@ -3,8 +3,8 @@
 //! The end of a config's name says in which unit it counts. Plain numbers are not changed. Values
 //! that cannot be understood are not changed either, and the cluster refuses them.
 
-use crate::exit::Failure;
-use crate::time;
+use ottla_cli::exit::Failure;
+use ottla_cli::time;
 
 /// The ends of the names of configs that contain a time, with the number of milliseconds in their
 /// unit.

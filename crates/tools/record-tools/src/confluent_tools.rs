@@ -3,8 +3,9 @@
 
 use clap::Command;
 use ottla_schema::SchemaType;
+use ottla_cli::tool::{Parser, Tool};
 
-use crate::{Parser, Tool, console_consumer, console_producer};
+use crate::{console_consumer, console_producer};
 
 pub const AVRO_CONSUMER: Tool = Tool {
     name: "kafka-avro-console-consumer",

@@ -7,9 +7,8 @@
 
 use bytes::Bytes;
 use serde_json::Value;
-
-use crate::protocol::codec::{DecodeError, Message, Reader, VersionRange};
-use crate::protocol::messages::*;
+use ottla_wire::protocol::codec::{DecodeError, Message, Reader, VersionRange};
+use ottla_wire::protocol::messages::*;
 
 /// A coordinator, each of which has its own topic and types of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,7 @@
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
-
-use super::java_number::fixed;
+use ottla_wire::internal::java::number::fixed;
 
 /// The largest latency, one day in microseconds. Longer ones are counted as this.
 const LONGEST_US: u64 = 86_400_000_000;

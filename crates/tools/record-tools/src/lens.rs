@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Decoder, Registry, SchemaId};
 use regex::bytes::{Regex, RegexBuilder};
+use ottla_client::consumer::ConsumerRecord;
 
-use crate::client::consumer::ConsumerRecord;
 use crate::console_consumer::decoding::{Decoding, Tolerance};
 use crate::console_consumer::deserializer::Deserializer;
 use crate::console_consumer::key::Key;

@@ -33,11 +33,3 @@ mod schema_options;
 mod template;
 pub mod to_print;
 
-// The tools reach these modules of other crates as `crate::args`, `crate::client` and so on.
-use ottla_cli::tool::{Parser, Tool};
-use ottla_cli::{args, brokers, connect, exit, java_exception, java_json, lost_brokers, output, select, session, signals, terminal, time};
-use ottla_client as client;
-use ottla_log::{metadata, raft};
-use ottla_wire::common::suggest;
-use ottla_wire::internal::java::number as java_number;
-use ottla_wire::{common, protocol};

@@ -6,7 +6,7 @@
 
 use std::io::{self, Write};
 
-use super::java_number::fixed;
+use ottla_wire::internal::java::number::fixed;
 
 /// A metric's value and its name, which contains the group and the tags as Kafka prints them.
 pub(crate) struct Metric {

@@ -4,7 +4,8 @@
 //! Invariant: a piece contains no character that a terminal obeys, except for the pieces of the
 //! kinds [`Kind::Break`] and [`Kind::Tab`]. Of JSON only the blanks between tokens change.
 
-use crate::common::inert;
+use ottla_wire::common::inert;
+
 use crate::json_tokens::{Tokens, is_json};
 
 /// The indentation of the deepest level that gets lines of its own. Without a limit, the output

@@ -30,13 +30,14 @@ use ottla_serdes::internal::SchemaId;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_cli::exit::excerpt;
+use ottla_wire::protocol::batch::{RecordHeader, TimestampType};
+use ottla_wire::common::suggest;
+use ottla_cli::time;
 
-use crate::common::clock::{Clock, SystemClock};
-use crate::exit::excerpt;
 use crate::json_tokens::Tokens;
-use crate::protocol::batch::{RecordHeader, TimestampType};
 use crate::to_print::{Shown, ToPrint};
-use crate::{suggest, time};
 
 /// A record to write.
 #[derive(Clone, Copy, Debug)]

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use clap::{Arg, ValueHint};
 use ottla_tiered_storage::{RemoteError, RemoteStorage};
-
-use crate::args::{Options, file, value};
-use crate::common::config_providers;
-use crate::connect;
-use crate::exit::Failure;
-use crate::metadata::config::variables;
-use crate::session::Session;
+use ottla_cli::args::{Options, file, value};
+use ottla_wire::common::config_providers;
+use ottla_cli::connect;
+use ottla_cli::exit::Failure;
+use ottla_log::metadata::config::variables;
+use ottla_cli::session::Session;
 
 /// Returns both flags. `help` says what the tool does with the bucket.
 pub fn args(help: &'static str) -> [Arg; 2] {

@@ -8,10 +8,9 @@ use clap::{Arg, ValueHint};
 use ottla_cli::schema_registry::{self, is_registry_property};
 use ottla_schema::SchemaType;
 use ottla_serdes::internal::{LocalSchema, Part, References, Registry, URL, load_schema};
-
-use crate::args::{Options, file, value};
-use crate::exit::Usage;
-use crate::session::Session;
+use ottla_cli::args::{Options, file, value};
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
 
 pub(crate) type Properties = BTreeMap<String, String>;
 

@@ -3,8 +3,7 @@
 
 use bytes::Bytes;
 use ottla_serdes::internal::SchemaId;
-
-use crate::client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
+use ottla_client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
 
 /// What stands in the place of a key or value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,9 +10,8 @@ use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
-
-use crate::common::inert;
-use crate::common::loggers::logger_name;
+use ottla_wire::common::inert;
+use ottla_wire::common::loggers::logger_name;
 
 /// Writes events to standard error.
 pub(super) struct Lines;

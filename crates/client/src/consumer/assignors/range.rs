@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{Assignment, Member, TopicRacks, is_rack_aware, no_partitions};
-use crate::common::topic_partition::TopicPartition;
 
 /// One topic during the assignment.
 struct Topic<'a> {

@@ -3,8 +3,9 @@
 //!
 //! Source: `RoundRobinAssignor`.
 
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::{Assignment, Member, TopicRacks, no_partitions};
-use crate::common::topic_partition::TopicPartition;
 
 pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
     let mut assignment = no_partitions(members);

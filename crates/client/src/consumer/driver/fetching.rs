@@ -12,10 +12,13 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 
 use super::{Asked, Driver};
 use crate::admin::IsolationLevel;
-use crate::common::topic_partition::TopicPartition;
 use crate::consumer::fetch_session::{Answered, FetchSession, Wanted};
 use crate::consumer::fetched::Fetched;
 use crate::consumer::settings::OffsetReset;
@@ -24,9 +27,6 @@ use crate::consumer::{ConsumerError, Shared};
 use crate::error::ClientError;
 use crate::metadata::Broker;
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_response::PartitionData;
-use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::retry::{Recovery, recovery};
 
 /// The last version of Fetch that identifies topics by name.

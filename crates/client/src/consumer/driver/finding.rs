@@ -4,16 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use ottla_wire::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+
 use super::{Asked, Driver};
-use crate::common::topic_partition::{TopicPartition, by_topic};
 use crate::consumer::settings::OffsetReset;
 use crate::consumer::state::Need;
 use crate::consumer::{ConsumerError, OffsetAndMetadata, Shared, places};
 use crate::error::ClientError;
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use crate::retry::{Recovery, recovery};
 
 /// The first version of OffsetForLeaderEpoch that consumers may use.

@@ -22,6 +22,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{FetchResponse, MetadataResponse, OffsetForLeaderEpochResponse};
 
 use super::fetch_session::FetchSession;
 use super::places::{self, Place, Sought};
@@ -29,13 +33,9 @@ use super::seen_epochs::SeenEpochs;
 use super::state::{Assigned, MAX_WAITING, Need, Subscription};
 use super::{ConsumerError, OffsetAndMetadata, Shared, offsets};
 use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::error::ClientError;
 use crate::metadata::Metadata;
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{FetchResponse, MetadataResponse, OffsetForLeaderEpochResponse};
 use crate::retry::Recovery;
 
 /// The state of a partition when a request about it was made.

@@ -11,12 +11,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::common::uuid::Uuid;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+
 use crate::error::{ApiError, ClientError};
 use crate::group::heartbeat::{Heard, refused};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -257,8 +258,8 @@ impl Member {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::consumer_group_heartbeat_response;
     use super::*;
-    use crate::protocol::messages::consumer_group_heartbeat_response;
 
     const TOPIC: Uuid = Uuid::from_u128(7);
 

@@ -20,19 +20,19 @@ use std::sync::Arc;
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use self::member::{Assignment, Member, Partitions, Profile, Wanted};
 use super::commits::Positions;
 use super::state::{self, Permission, Subscription};
 use super::{RebalanceEvent, Shared};
 use crate::cluster::{AutoCreate, Topics};
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::error::ClientError;
 use crate::group::Woken;
 use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn};
-use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 /// An assignment that is being applied.
 struct Reconciliation {

@@ -14,16 +14,17 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 pub use self::protocol::{BoxFuture, GroupProtocol, Interruption, Next};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
+use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ottla_wire::protocol::messages::{HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest};
+
 use super::connection;
 use crate::cluster::{Cluster, CoordinatorKind};
 use crate::conn::Connection;
 use crate::error::ClientError;
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use crate::protocol::messages::{HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest};
 use crate::retry::Recovery;
 
 /// Users set levels for the consumer's logger, so all kinds of members write to it. In Kafka, too,

@@ -7,10 +7,10 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use tokio::sync::Notify;
+use ottla_wire::protocol::messages::JoinGroupResponse;
 
 use super::Group;
 use crate::error::ClientError;
-use crate::protocol::messages::JoinGroupResponse;
 
 /// A future that a trait object can return, and that only the crate which creates it compiles.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

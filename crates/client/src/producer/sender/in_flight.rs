@@ -7,12 +7,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use tokio::sync::OwnedSemaphorePermit;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::ProduceResponse;
 
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::conn::RequestError;
 use crate::producer::batch::Batch;
-use crate::protocol::messages::ProduceResponse;
 
 pub(super) type Response = Result<ProduceResponse, RequestError>;
 

@@ -17,6 +17,12 @@ use std::task::Poll;
 
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_wire::protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use ottla_wire::protocol::records::Records;
 
 use self::in_flight::{InFlightRequests, Response, Sent};
 use super::Shared;
@@ -27,16 +33,10 @@ use super::result_order::Finished;
 use super::sequences::ProducerIdAndEpoch;
 use super::transactions::{Job, JobResponse};
 use crate::cluster::{AutoCreate, Cluster, Topics};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::conn::{Connection, RequestError};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Metadata;
 use crate::pool::Use;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::{InitProducerIdRequest, ProduceRequest};
-use crate::protocol::records::Records;
 use crate::retry::Backoff;
 
 /// The last version of Produce that identifies topics by name.

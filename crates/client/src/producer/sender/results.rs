@@ -7,20 +7,20 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchView};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::produce_response::PartitionProduceResponse;
 
 use super::in_flight::{Response, Sent};
 use super::{Sender, earlier};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::conn::RequestError;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
 use crate::producer::Shared;
 use crate::producer::batch::{Batch, Outcome};
 use crate::producer::sequences::Verdict;
-use crate::protocol::batch::{BatchBuilder, BatchView};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::produce_response::PartitionProduceResponse;
 use crate::retry::{Recovery, recovery};
 
 impl Sender {
@@ -246,7 +246,7 @@ impl Sender {
     /// Splits a batch that was too large for a broker. The parts have the usual size at most, and
     /// half its size if they get sequence numbers. Without those, a half that fits could pass one
     /// that is refused again.
-    fn split(&mut self, batch: &Batch) -> Result<Vec<Batch>, crate::protocol::batch::BatchError> {
+    fn split(&mut self, batch: &Batch) -> Result<Vec<Batch>, ottla_wire::protocol::batch::BatchError> {
         let gathering = &self.shared.gathering;
         let limit = if gathering.idempotent { gathering.batch_size.min(batch.estimated_size() / 2) } else { gathering.batch_size };
         let bytes = batch.bytes();

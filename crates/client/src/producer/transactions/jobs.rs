@@ -7,9 +7,9 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use crate::cluster::CoordinatorKind;
-use crate::common::topic_partition::TopicPartition;
 use crate::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
 use crate::error::ClientError;
 use crate::producer::sequences::ProducerIdAndEpoch;

@@ -32,11 +32,12 @@ use tokio::time::Instant;
 pub(super) use jobs::{Completion, Job, Offsets, Work};
 pub(super) use responses::JobResponse;
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::sequences::ProducerIdAndEpoch;
-use crate::common::topic_partition::TopicPartition;
 use crate::consumer::ConsumerGroupMetadata;
 use crate::error::{ApiError, ClientError, TransactionError};
-use crate::protocol::error_code::ErrorCode;
 
 /// The first version of InitProducerId that can raise an epoch.
 pub(super) const EPOCH_BUMP_VERSION: i16 = 3;

@@ -5,16 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, TxnOffsetCommitResponse};
 
 use super::{Job, State, Transactions, Work, api};
 use crate::cluster::CoordinatorKind;
-use crate::common::topic_partition::TopicPartition;
 use crate::error::ClientError;
 use crate::producer::sequences::ProducerIdAndEpoch;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{
-    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, TxnOffsetCommitResponse,
-};
 
 /// The pause before the client again tries to add the first partitions of a transaction, if the
 /// coordinator is still completing the previous one.

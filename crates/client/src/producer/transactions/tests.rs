@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::protocol::messages::add_partitions_to_txn_response::{AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult};
+use ottla_wire::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
+use ottla_wire::protocol::messages::{AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, TxnOffsetCommitResponse};
+
 use super::responses::{FIRST_PARTITIONS_PAUSE, FollowUp};
 use super::*;
 use crate::consumer::OffsetAndMetadata;
-use crate::protocol::messages::add_partitions_to_txn_response::{AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult};
-use crate::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
-use crate::protocol::messages::{
-    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, TxnOffsetCommitResponse,
-};
 
 const LEVEL_1: AnnouncedVersion = AnnouncedVersion { epoch: 5, level: 1 };
 const LEVEL_2: AnnouncedVersion = AnnouncedVersion { epoch: 6, level: 2 };

@@ -1,12 +1,13 @@
 //! Describes, lists and deletes groups for tools. Source: `describeGroups`, `listGroups` of
 //! `GroupMetadataManager`, `deleteGroups` of `GroupCoordinatorShard`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::delete_groups_response::DeletableGroupResult;
+use ottla_wire::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
+use ottla_wire::protocol::messages::list_groups_response::ListedGroup;
+
 use super::records::group_tombstones;
 use super::{ClassicGroupMember, ClassicGroupState, Effects, Group, GroupShard};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
-use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
-use crate::protocol::messages::list_groups_response::ListedGroup;
 
 impl GroupShard {
     /// Describes one group for DescribeGroups of this version. A group that is unknown or not

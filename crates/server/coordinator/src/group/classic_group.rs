@@ -12,14 +12,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
 use bytes::Bytes;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::join_group_response::JoinGroupResponseMember;
+use ottla_wire::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 
 use super::{Completed, Effects, ParkedResponse, WaiterId};
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
 use crate::java_hash;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
-use crate::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 use crate::timers::Now;
 
 /// The protocol type of Kafka's consumers. Other types (Connect) have subscriptions that the

@@ -3,10 +3,11 @@
 //! As in Kafka, a classic group is shown as it is now. Its rebalances leave no records until they
 //! are complete, so the log would show members that have long gone.
 
+use ottla_wire::protocol::messages::describe_groups_response::DescribedGroup;
+use ottla_wire::protocol::messages::list_groups_response::ListedGroup;
+
 use super::admin::list;
 use super::{Group, GroupShard};
-use crate::protocol::messages::describe_groups_response::DescribedGroup;
-use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::runtime::reads::View;
 
 /// Returns the state that tells of a group.

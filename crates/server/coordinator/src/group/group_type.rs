@@ -1,11 +1,12 @@
 //! A group of any type. Source: `Group`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::consumer::CommitPermission;
 use super::offsets::OffsetAndMetadata;
 use super::share::SHARE_PROTOCOL_TYPE;
 use super::streams::{self, StreamsGroup};
 use super::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupState, ConsumerGroup, GroupShard, ShareGroup};
-use crate::protocol::error_code::ErrorCode;
 
 /// The protocol that a group uses. Its name is the one in ListGroups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -2,15 +2,16 @@
 //! `GroupMetadataManager`; KIP-394 (a member id before membership), KIP-345 (static members),
 //! KIP-814 (skip assignment).
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_wire::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+
 use super::classic_group::{MemberProtocol, join_error};
 use super::records::{group_metadata_record, group_tombstones};
 use super::{
     AfterCommit, ClassicGroup, ClassicGroupMember, ClassicGroupState, ClientContext, Completed, Effects, Group, GroupCoordinatorConfig,
     GroupShard, ParkedResponse, StaticMemberReplaced, Step, TimerAction, TimerKey, WaiterId,
 };
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use crate::timers::Now;
 
 /// The member id in the request of a member that has none yet.

@@ -1,11 +1,12 @@
 //! LeaveGroup for one or several members (KIP-345). Source: `classicGroupLeave*` of
 //! `GroupMetadataManager`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
+use ottla_wire::protocol::messages::leave_group_response::MemberResponse;
+use ottla_wire::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
+
 use super::{ClassicGroup, ClassicGroupState, Effects, Group, GroupShard, Step};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::leave_group_response::MemberResponse;
-use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use crate::timers::Now;
 
 impl GroupShard {

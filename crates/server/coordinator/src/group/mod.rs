@@ -62,16 +62,16 @@ use modern::topics::{Topics, TopicsDelta};
 pub use offsets::{OffsetAndMetadata, Offsets};
 use records::GroupRecord;
 pub use share::{ShareGroup, validate_share_group_heartbeat};
-use streams::settings::StreamsSettings;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_wire::protocol::codec::EncodeError;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 
+use streams::settings::StreamsSettings;
 use super::runtime::{self, LogEntry, Shard, WaiterId, operation_error};
 use super::timers::{Now, Timers};
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{ConfigResource, MetadataImage};
-use crate::protocol::codec::EncodeError;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 
 /// The sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]

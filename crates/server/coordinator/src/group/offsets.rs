@@ -7,19 +7,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+use ottla_wire::protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
+use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_wire::protocol::messages::offset_fetch_response::{OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics};
+use ottla_wire::protocol::messages::{GroupMetadataValue, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitValue};
+use ottla_wire::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
+
 use super::consumer::CommitPermission;
 use super::records::{GroupRecord, offset_commit_record, offset_commit_tombstone};
 use super::{ClassicGroup, ClassicGroupState, ClientContext, Effects, Group, GroupShard, MemberProtocol};
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
-use crate::protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::messages::offset_fetch_response::{
-    OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
-};
-use crate::protocol::messages::{GroupMetadataValue, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitValue};
-use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use crate::timers::Now;
 
 /// A committed offset with its metadata.

@@ -6,10 +6,11 @@
 //! Invariant: a group in PreparingRebalance has a Join deadline, unless all members have joined,
 //! which ends the state at once.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::classic_group::join_error;
 use super::records::group_metadata_record;
 use super::{AfterCommit, ClassicGroup, ClassicGroupState, Step, TimerAction, TimerKey};
-use crate::protocol::error_code::ErrorCode;
 
 impl ClassicGroup {
     pub(super) fn maybe_prepare_rebalance_or_complete_join(&mut self, reason: &str, step: &mut Step<'_>) {

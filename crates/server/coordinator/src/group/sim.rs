@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::common::histories;
+use ottla_wire::protocol::messages::{JoinGroupRequest, SyncGroupRequest};
+
 use super::tests::Harness;
 use super::tests::acknowledged::Acknowledged;
 use super::*;
-use crate::common::histories;
-use crate::protocol::messages::{JoinGroupRequest, SyncGroupRequest};
 
 const HISTORIES: u64 = 1_000;
 /// Many short histories find more than a few long ones.

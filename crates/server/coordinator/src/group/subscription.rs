@@ -6,9 +6,8 @@
 //! (KIP-848) needs those as well.
 
 use bytes::Bytes;
-
-use crate::protocol::codec::{Message, Reader, Writer};
-use crate::protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
+use ottla_wire::protocol::codec::{Message, Reader, Writer};
+use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 
 /// Returns the version at the beginning of a subscription or assignment, or `None` if it is
 /// invalid.
@@ -62,8 +61,8 @@ pub(super) fn topics(metadata: &Bytes) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::codec::Writer;
     use super::*;
-    use crate::protocol::codec::Writer;
 
     fn subscription(version: i16, topics: &[&str]) -> Bytes {
         let mut writer = Writer::new();

@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{HeartbeatRequest, SyncGroupRequest, SyncGroupResponse};
 
 use super::records::group_metadata_record;
 use super::{
     AfterCommit, ClassicGroup, ClassicGroupState, Completed, Effects, Group, GroupShard, ParkedResponse, Step, TimerKey, WaiterId,
 };
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{HeartbeatRequest, SyncGroupRequest, SyncGroupResponse};
 use crate::timers::Now;
 
 impl GroupShard {

@@ -4,12 +4,13 @@
 //! Their records are appended within the transaction and stay pending until its marker arrives; see
 //! [`super::Offsets`].
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
+use ottla_wire::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+
 use super::consumer::CommitPermission;
 use super::{Effects, GroupShard, OffsetAndMetadata};
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
-use crate::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use crate::timers::Now;
 
 /// Before this version, ILLEGAL_GENERATION also stands for an unknown group and a stale epoch.

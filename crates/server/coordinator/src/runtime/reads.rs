@@ -14,9 +14,9 @@ use std::sync::Arc;
 use ottla_log::internal::{Task, is_any_stalled, unless_stalled};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{NewShard, PartitionLoader, Shard, operation_error};
-use crate::protocol::error_code::ErrorCode;
 
 /// Reads stop waiting for a batch that has been uncommitted for this time.
 const PATIENCE_MS: u64 = 200;

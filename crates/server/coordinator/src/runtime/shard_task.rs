@@ -11,14 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_log::internal::{is_any_stalled, unless_stalled};
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::reads::Reads;
 use super::{
     ACTIVE, Completed, EffectsOf, FAILED, Job, PartitionLoader, PartitionWriter, Reply, Shard, TransactionMarker, TransactionalProducer,
     WaiterId,
 };
-use crate::common::clock::Clock;
-use crate::protocol::error_code::ErrorCode;
 use crate::timers::Now;
 
 /// The size in bytes at which a batch ends, even if more operations wait. Only indivisible records

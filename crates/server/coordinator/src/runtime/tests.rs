@@ -5,15 +5,15 @@ mod overdue_commits;
 use std::sync::Mutex;
 
 use tokio::sync::watch;
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_wire::protocol::messages::{JoinGroupRequest, OffsetCommitRequest};
 
 use super::*;
-use crate::common::clock::SystemClock;
-use crate::common::random::Random;
 use crate::group::config::GroupCoordinatorConfig;
 use crate::group::{ClientContext, GroupShard, ParkedResponse};
-use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use crate::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use crate::protocol::messages::{JoinGroupRequest, OffsetCommitRequest};
 
 /// The same as the default of a topic's `max.message.bytes`.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;

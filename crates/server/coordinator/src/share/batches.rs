@@ -8,9 +8,7 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-use crate::protocol::messages::{
-    read_share_group_state_response, share_snapshot_value, share_update_value, write_share_group_state_request,
-};
+use ottla_wire::protocol::messages::{read_share_group_state_response, share_snapshot_value, share_update_value, write_share_group_state_request};
 
 /// The protocol's codes for [`StateBatch::delivery_state`]. An acquired record is never persisted,
 /// so readers of the state see it as available.
@@ -136,8 +134,8 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::random::Random;
     use super::*;
-    use crate::common::random::Random;
 
     fn batch(first_offset: i64, last_offset: i64, delivery_state: i8, delivery_count: i16) -> StateBatch {
         StateBatch { first_offset, last_offset, delivery_state, delivery_count }

@@ -36,6 +36,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::codec::EncodeError;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use self::batches::{StateBatch, combine};
 use self::offsets::Offsets;
@@ -43,9 +46,6 @@ use self::records::ShareRecord;
 use super::java_hash;
 use super::runtime::{self, LogEntry, Shard};
 use super::timers::{Now, Timers};
-use crate::common::uuid::Uuid;
-use crate::protocol::codec::EncodeError;
-use crate::protocol::error_code::ErrorCode;
 
 /// The start offset of a state that has none yet. The partition's leader chooses one by
 /// `share.auto.offset.reset`.

@@ -3,10 +3,10 @@
 //! tombstone. Source: `ShareCoordinatorRecordHelpers`, `ShareCoordinatorRecordSerde`.
 
 use bytes::Bytes;
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message, Reader, Writer};
+use ottla_wire::protocol::messages::{ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue};
 
 use super::{ShareGroupOffset, SharePartitionKey};
-use crate::protocol::codec::{DecodeError, EncodeError, Message, Reader, Writer};
-use crate::protocol::messages::{ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue};
 
 const SHARE_SNAPSHOT: i16 = 0;
 const SHARE_UPDATE: i16 = 1;
@@ -125,9 +125,9 @@ fn from_update(value: ShareUpdateValue) -> ShareGroupOffset {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::uuid::Uuid;
     use super::super::batches::StateBatch;
     use super::*;
-    use crate::common::uuid::Uuid;
 
     fn hex(bytes: &Bytes) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::metadata::{ProducerIdAndEpoch, TransactionMetadata, TransactionState};
 use super::{Effects, TransactionShard};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
 use crate::timers::Now;
 
 impl TransactionShard {

@@ -7,11 +7,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::metadata::{ProducerIdAndEpoch, TransactionMetadata};
 use super::records::TransactionRecord;
 use super::{AfterCommit, Effects, RESUME_BACKOFF_MS, TimerKey, TransactionShard};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
 use crate::runtime::TransactionMarker;
 use crate::timers::Now;
 

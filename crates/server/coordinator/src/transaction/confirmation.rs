@@ -8,9 +8,10 @@
 //! coordinator first writes the id's state again. If that fails, the producer gets an error that
 //! makes it look for its coordinator.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::metadata::ProducerIdAndEpoch;
 use super::{Effects, TransactionShard};
-use crate::protocol::error_code::ErrorCode;
 
 /// Returns a request's outcome. If it is a refusal that a successor might not give, it comes with a
 /// record that must be committed first.

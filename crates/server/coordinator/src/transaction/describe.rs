@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 
 use regex::Regex;
+use ottla_wire::common::topic_partition::by_topic;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_transactions_response::{TopicData, TransactionState as DescribedTransaction};
+use ottla_wire::protocol::messages::list_transactions_response::TransactionState as ListedTransaction;
 
 use super::TransactionShard;
 use super::metadata::{TransactionMetadata, TransactionState};
-use crate::common::topic_partition::by_topic;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState as DescribedTransaction};
-use crate::protocol::messages::list_transactions_response::TransactionState as ListedTransaction;
 
 /// The conditions that a listed transaction must meet.
 #[derive(Clone, Debug, Default)]

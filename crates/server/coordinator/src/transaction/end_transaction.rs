@@ -17,10 +17,10 @@
 //! from the end of a transaction with epoch bump. In Kafka a zombie of the newer protocol can get
 //! the identity of a successor that uses the classic one.
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::metadata::{EPOCH_BUMP_VERSION, NO_PRODUCER_ID, ProducerIdAndEpoch, TransactionMetadata, TransactionState};
 use super::{AfterCommit, Effects, IDS_PER_SWEEP, TimerKey, TransactionShard};
-use crate::protocol::error_code::ErrorCode;
 use crate::timers::Now;
 
 /// A producer's decision.

@@ -1,10 +1,11 @@
 //! InitProducerId with a transactional id. The last caller becomes the producer, and all earlier
 //! ones are fenced. Source: `TransactionCoordinator.handleInitProducerId`, KIP-360.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::config::TransactionCoordinatorConfig;
 use super::metadata::{NO_PRODUCER_EPOCH, ProducerIdAndEpoch, TransactionMetadata, TransactionState, is_epoch_exhausted};
 use super::{Effects, TransactionShard};
-use crate::protocol::error_code::ErrorCode;
 use crate::timers::Now;
 
 /// A producer's request for an identity.

@@ -15,7 +15,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::common::topic_partition::TopicPartition;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 /// The values for no producer id and no epoch.
 pub const NO_PRODUCER_ID: i64 = -1;

@@ -47,13 +47,13 @@ pub use describe::TransactionFilter;
 pub use end_transaction::EndTransaction;
 pub use init_producer_id::{InitProducerId, validate_init_producer_id};
 pub use metadata::{ProducerIdAndEpoch, TransactionMetadata, TransactionState};
-use records::TransactionRecord;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::codec::EncodeError;
+use ottla_wire::protocol::error_code::ErrorCode;
 
+use records::TransactionRecord;
 use super::runtime::{self, LogEntry, Shard};
 use super::timers::{Now, Timers};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::codec::EncodeError;
-use crate::protocol::error_code::ErrorCode;
 
 /// The broker's functions that a shard needs. None of them waits.
 pub trait Environment: Send + Sync + 'static {

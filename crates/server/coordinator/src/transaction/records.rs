@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message, Reader, Writer};
+use ottla_wire::protocol::messages::transaction_log_value::PartitionsSchema;
+use ottla_wire::protocol::messages::{TransactionLogKey, TransactionLogValue};
 
 use super::metadata::{NO_PRODUCER_EPOCH, TransactionMetadata, TransactionState};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::codec::{DecodeError, EncodeError, Message, Reader, Writer};
-use crate::protocol::messages::transaction_log_value::PartitionsSchema;
-use crate::protocol::messages::{TransactionLogKey, TransactionLogValue};
 
 const TRANSACTION_LOG: i16 = 0;
 

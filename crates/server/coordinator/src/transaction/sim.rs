@@ -8,10 +8,11 @@
 
 use std::sync::atomic::Ordering;
 
+use ottla_wire::common::histories;
+use ottla_wire::common::random::Random;
+
 use super::tests::{Appended, Harness};
 use super::*;
-use crate::common::histories;
-use crate::common::random::Random;
 use crate::runtime::TransactionMarker;
 
 const PARTITIONS: u64 = 4;

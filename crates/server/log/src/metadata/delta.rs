@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use ottla_wire::common::uuid::Uuid;
 
 use super::image::{ConfigResource, ConfigResourceType, MetadataImage, Provenance, TopicImage};
-use crate::common::uuid::Uuid;
 
 /// The changes of one topic.
 #[derive(Debug, Clone, Default, PartialEq)]

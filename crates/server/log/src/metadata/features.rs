@@ -2,7 +2,8 @@
 //!
 //! Source: Kafka 4.4's `MetadataVersion` and `Feature`.
 
-use crate::protocol::codec::VersionRange;
+use ottla_wire::protocol::codec::VersionRange;
+
 use crate::raft::voters::KRAFT_VERSIONS;
 
 /// The feature that determines which records a metadata log may contain.

@@ -8,12 +8,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::FeatureLevelRecord;
+
 use super::features;
 use super::record::VersionedRecord;
-use crate::common::clock::Clock;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::protocol::messages::FeatureLevelRecord;
 use crate::raft::snapshot::{Snapshot, SnapshotId};
 use crate::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::storage::errors::StorageError;
@@ -215,8 +216,8 @@ fn java_date(now_ms: i64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::clock::ManualClock;
     use super::*;
-    use crate::common::clock::ManualClock;
 
     fn options(dir: &Path) -> FormatOptions {
         FormatOptions {

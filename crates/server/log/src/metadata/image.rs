@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::{HashMap, OrdMap};
-
-use crate::common::uuid::Uuid;
+use ottla_wire::common::uuid::Uuid;
 
 /// The value of a partition's `leader` if it has none.
 pub const NO_LEADER: i32 = -1;
@@ -22,7 +21,7 @@ pub const NO_LEADER_EPOCH: i32 = -1;
 
 /// Directory ids with a special meaning.
 pub mod directory {
-    use crate::common::uuid::Uuid;
+    use ottla_wire::common::uuid::Uuid;
 
     /// The replica was assigned before directories had ids.
     pub const MIGRATING: Uuid = Uuid::from_u128(0);

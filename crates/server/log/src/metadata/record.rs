@@ -6,9 +6,8 @@
 //! Source: Kafka's `MetadataRecordSerde` and `metadata/src/main/resources/common/metadata`.
 
 use bytes::Bytes;
-
-use crate::protocol::codec::{DecodeError, EncodeError, Message, Reader, TaggedField, VersionRange, Writer};
-use crate::protocol::messages::*;
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message, Reader, TaggedField, VersionRange, Writer};
+use ottla_wire::protocol::messages::*;
 
 /// The version of the frame around each record.
 const FRAME_VERSION: u32 = 1;

@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::*;
+
 use super::delta::MetadataDelta;
 use super::features;
 use super::image::*;
 use super::record::{LaterRecord, MetadataRecord};
-use crate::common::uuid::Uuid;
-use crate::protocol::messages::*;
 
 /// A record that contradicts earlier records, or that this build does not support.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::image::{ConfigResource, ConfigResourceType};
-use crate::protocol::error_code::ErrorCode;
 
 /// The effective config of a topic, as CreateTopics returns it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,11 +4,12 @@
 //! `write` methods of Kafka's images. The groups are in Kafka's order, and the items of each group
 //! are sorted.
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::*;
+
 use super::features::{self, LATEST_METADATA_VERSION, MetadataVersion};
 use super::image::*;
 use super::record::VersionedRecord;
-use crate::common::uuid::Uuid;
-use crate::protocol::messages::*;
 
 /// Returns the records of `image`, at the versions for its metadata.version.
 pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {

@@ -10,6 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use ottla_wire::common::histories;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::control::{BatchContent, control_batch, data_batch};
 use super::election::{VoteAnswer, VoteAsked};
@@ -20,10 +24,6 @@ use super::quorum_state::QuorumState;
 use super::reconfiguration::VoterChange;
 use super::snapshot::SnapshotId;
 use super::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterHistory, VoterSet};
-use crate::common::histories;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
 
 const HISTORIES: u64 = 60;
 /// For how long faults happen, in virtual time.

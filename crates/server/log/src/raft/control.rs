@@ -5,12 +5,12 @@
 //! `MemoryRecordsBuilder`, KIP-595, KIP-853.
 
 use bytes::Bytes;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, ControlRecord, ControlRecordType};
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::*;
 
 use super::voters::{ReplicaKey, VoterSet};
-use crate::protocol::batch::{BatchBuilder, BatchError, ControlRecord, ControlRecordType};
-use crate::protocol::codec::{DecodeError, EncodeError, Message};
-use crate::protocol::compression::Compression;
-use crate::protocol::messages::*;
 
 /// A control record, taken apart.
 #[derive(Debug, Clone, PartialEq)]
@@ -133,7 +133,7 @@ pub enum BatchContent {
 
 /// Reads whole batches one after the other, checking their CRCs.
 pub fn read_batches(bytes: &Bytes) -> impl Iterator<Item = Result<LogBatch, RaftRecordError>> + '_ {
-    crate::protocol::batch::Batches::new(bytes).map(move |batch| {
+    ottla_wire::protocol::batch::Batches::new(bytes).map(move |batch| {
         let batch = batch?;
         batch.verify_crc()?;
         let header = batch.header();

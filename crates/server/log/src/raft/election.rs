@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::control::RaftRecord;
 use super::engine::{Command, Engine, LogEnd, NEVER};
 use super::leadership::Leadership;
 use super::quorum_state::QuorumState;
 use super::state::{Ballot, EpochState};
 use super::voters::{ReplicaKey, Voter};
-use crate::protocol::error_code::ErrorCode;
 
 /// How long a voter waits for each one before it when their leader has ended.
 const SUCCESSION_STEP_MS: u64 = 50;

@@ -15,6 +15,9 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::control::RaftRecord;
 use super::election::VoteAnswer;
 use super::fetching::SnapshotRange;
@@ -23,8 +26,6 @@ use super::quorum_state::QuorumState;
 use super::snapshot::SnapshotId;
 use super::state::{Ballot, EpochState};
 use super::voters::{ReplicaKey, VoterEndpoint, VoterHistory, VoterSet};
-use crate::common::random::Random;
-use crate::protocol::error_code::ErrorCode;
 
 /// The engine's fixed parameters.
 #[derive(Debug, Clone, Copy)]

@@ -9,6 +9,7 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::control::{BatchContent, LogBatch, RaftRecord, read_batches};
 use super::engine::{Command, Engine, LogEnd};
@@ -16,7 +17,6 @@ use super::log::{RaftLog, RaftLogError};
 use super::snapshot::SnapshotId;
 use super::state::EpochState;
 use super::voters::{ReplicaKey, VoterHistory, VoterSet};
-use crate::protocol::error_code::ErrorCode;
 
 /// A replica asks for what follows its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::common::uuid::Uuid;
+
 use super::voters::{ReplicaKey, Voter, VoterSet};
-use crate::common::uuid::Uuid;
 
 /// An observer that has not fetched for this long is forgotten.
 const OBSERVER_SESSION_TIMEOUT_MS: u64 = 300_000;

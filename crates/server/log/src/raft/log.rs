@@ -69,7 +69,7 @@ pub struct MemoryLog {
 
 impl MemoryLog {
     /// Crashes: keeps the flushed batches, and at random some of the others.
-    pub fn crash(&mut self, random: &mut crate::common::random::Random) {
+    pub fn crash(&mut self, random: &mut ottla_wire::common::random::Random) {
         let unflushed = self.batches.len() - self.durable;
         self.batches.truncate(self.durable + random.below(unflushed as u64 + 1) as usize);
         self.durable = self.batches.len();

@@ -4,9 +4,9 @@
 //! 1, version 0 to the ones before.
 
 use serde_json::{Value, json};
+use ottla_wire::common::uuid::Uuid;
 
 use super::voters::ReplicaKey;
-use crate::common::uuid::Uuid;
 
 /// The content of the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,11 +4,12 @@
 //!
 //! Sources: Kafka's `AddVoterHandler`, `RemoveVoterHandler`, `UpdateVoterHandler`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::control::RaftRecord;
 use super::engine::{Command, Engine};
 use super::state::EpochState;
 use super::voters::{ReplicaKey, Voter};
-use crate::protocol::error_code::ErrorCode;
 
 /// A new voter must have fetched within this time, or the high watermark would wait for it.
 const MAX_SILENCE_MS: u64 = 3_600_000;

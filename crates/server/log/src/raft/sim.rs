@@ -5,6 +5,9 @@
 //! be in the log is known.
 
 use bytes::Bytes;
+use ottla_wire::common::histories;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
 
 use super::control::{BatchContent, control_batch, data_batch, read_batches};
 use super::engine::{Command, Engine, Event, LogEnd, RaftOptions};
@@ -13,9 +16,6 @@ use super::log::{MemoryLog, RaftLog};
 use super::quorum_state::QuorumState;
 use super::snapshot::{Snapshot, SnapshotId};
 use super::voters::{ReplicaKey, Voter, VoterHistory, VoterSet};
-use crate::common::histories;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
 
 /// The files of a node, which survive a crash.
 struct Disk {

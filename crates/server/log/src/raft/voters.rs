@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::uuid::Uuid;
-use crate::protocol::messages::{VotersRecord, voters_record};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::{VotersRecord, voters_record};
 
 /// The levels of kraft.version that this build supports, lowest and highest.
 pub const KRAFT_VERSIONS: (i16, i16) = (0, 1);

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use crate::common::topic_partition::TopicPartition;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 /// The unit in which reads fail, and to which those that bypass the page cache must be aligned.
 pub(super) const BLOCK_BYTES: usize = 4096;

@@ -22,9 +22,9 @@ mod restore;
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::protocol::batch::{BatchError, BatchHeader, BatchView, DecompressionLimits};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView, DecompressionLimits};
 
 use super::bad_blocks;
 use super::checkpoint;

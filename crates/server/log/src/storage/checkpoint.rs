@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use crate::common::topic_partition::TopicPartition;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::errors::StorageError;
 use super::fs;

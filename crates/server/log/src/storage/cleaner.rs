@@ -30,8 +30,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::common::clock::Clock;
-use crate::protocol::batch::{BatchError, BatchView, Batches};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::protocol::batch::{BatchError, BatchView, Batches};
 
 use super::errors::StorageError;
 use super::fs;

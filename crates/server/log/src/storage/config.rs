@@ -1,8 +1,8 @@
 //! The configs of one topic that its logs use. Source: `LogConfig`.
 
 /// `message.timestamp.type`.
-pub use crate::protocol::batch::TimestampType;
-use crate::protocol::compression::Compression;
+pub use ottla_wire::protocol::batch::TimestampType;
+use ottla_wire::protocol::compression::Compression;
 
 /// `cleanup.policy`: how a topic's data is limited. Both may be set; with neither (an empty policy)
 /// all data is kept.

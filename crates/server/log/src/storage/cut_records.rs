@@ -12,12 +12,12 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 
 use super::dir_names::STRAY_DIR_SUFFIX;
 use super::errors::StorageError;
 use super::fs;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 
 const RECORDS_DIR: &str = "cut";
 const OFFSETS_FILE: &str = "offsets.json";

@@ -21,12 +21,12 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use tokio::sync::watch;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::dir_names::damaged_name;
 use super::errors::{Damaged, StorageError};
 use super::fs;
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_partition::TopicPartition;
 
 pub mod report;
 

@@ -14,10 +14,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use ottla_wire::common::histogram::Histogram;
+
 use self::stall::{AtomicStall, Stall};
 use super::dir_checkpoints::DirCheckpoints;
 use super::errors::StorageError;
-use crate::common::histogram::Histogram;
 
 /// The state of one log directory, shared by all its logs.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! The names of partitions' directories that are not in use. Source: `LocalLog.logDirNameWithSuffix`.
 
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 pub(super) const STRAY_DIR_SUFFIX: &str = "-stray";
 

@@ -12,9 +12,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use flate2::{FlushDecompress, Status};
 use zstd::zstd_safe::{self, DCtx};
-
-use crate::protocol::batch::{BATCH_OVERHEAD, BatchView, LOG_OVERHEAD, Survey};
-use crate::protocol::compression::Compression;
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchView, LOG_OVERHEAD, Survey};
+use ottla_wire::protocol::compression::Compression;
 
 /// The most that is inflated in one piece, which takes a millisecond or two. Clients send at most
 /// this much unless they are configured otherwise.
@@ -166,9 +165,10 @@ impl Inflater {
 mod tests {
     use std::io::Write;
 
+    use ottla_wire::common::random::Random;
+    use ottla_wire::protocol::batch::{BatchBuilder, DecompressionLimits};
+
     use super::*;
-    use crate::common::random::Random;
-    use crate::protocol::batch::{BatchBuilder, DecompressionLimits};
 
     const CODECS: [Compression; 4] = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 

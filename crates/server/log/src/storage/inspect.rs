@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-pub use crate::protocol::batch::OldMessage;
-use crate::protocol::batch::{BATCH_OVERHEAD, BatchError, BatchHeader, BatchView, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD};
+pub use ottla_wire::protocol::batch::OldMessage;
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchError, BatchHeader, BatchView, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD};
 
 use super::errors::StorageError;
 use super::fs;

@@ -31,9 +31,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 use std::time::Duration;
 
-use crate::common::clock::Clock;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 
 use super::checkpoint::{CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT};
 use super::chores::Chores;

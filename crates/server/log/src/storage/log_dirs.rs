@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use crate::common::clock::Clock;
-use crate::common::histogram::Observations;
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::histogram::Observations;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 
 use super::checkpoint::{
     self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,

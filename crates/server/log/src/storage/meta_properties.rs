@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use crate::common::properties;
-use crate::common::uuid::Uuid;
+use ottla_wire::common::properties;
+use ottla_wire::common::uuid::Uuid;
 
 use super::errors::StorageError;
 use super::fs;

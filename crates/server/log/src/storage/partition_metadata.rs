@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::common::uuid::Uuid;
+use ottla_wire::common::uuid::Uuid;
 
 use super::errors::StorageError;
 use super::fs;

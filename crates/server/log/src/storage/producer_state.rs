@@ -18,7 +18,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 
-use crate::common::topic_partition::TopicPartition;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::errors::StorageError;
 use super::fs;

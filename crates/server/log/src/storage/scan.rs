@@ -7,7 +7,7 @@ use std::fs::File;
 use std::ops::Range;
 use std::path::Path;
 
-use crate::protocol::batch::{BATCH_OVERHEAD, BatchError, BatchHeader, BatchView};
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchError, BatchHeader, BatchView};
 
 use super::bad_blocks::{BLOCK_BYTES, BadBlocks, block_at, blocks_of};
 use super::errors::StorageError;

@@ -27,9 +27,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::common::file_slice::FileSlice;
-use crate::protocol::batch::BatchHeader;
-use crate::protocol::records::Records;
+use ottla_wire::common::file_slice::FileSlice;
+use ottla_wire::protocol::batch::BatchHeader;
+use ottla_wire::protocol::records::Records;
 
 use super::bad_blocks::BadBlocks;
 use super::config::LogConfig;
@@ -152,7 +152,7 @@ pub(super) const DELETED_SUFFIX: &str = ".deleted";
 fn roll_jitter_ms(config: &LogConfig) -> i64 {
     match config.segment_jitter_ms.min(config.segment_ms) {
         ..=0 => 0,
-        bound => crate::common::random::Random::from_entropy().below(bound as u64) as i64,
+        bound => ottla_wire::common::random::Random::from_entropy().below(bound as u64) as i64,
     }
 }
 

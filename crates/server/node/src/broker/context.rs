@@ -16,6 +16,9 @@ use std::sync::atomic::AtomicBool;
 use ottla_log::internal::damage::report::DamageReport;
 use ottla_tiered_storage::report::BackupReport;
 use tokio::sync::{Notify, watch};
+use ottla_wire::common::clock::Clock;
+use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::image::MetadataImage;
 
 use super::access::{Access, AccessControl};
 use super::authentication::Authentication;
@@ -48,9 +51,6 @@ use super::share::SharePartitions;
 use super::tasks::spawn_blocking;
 use super::tiering::Tiering;
 use crate::broker::net::follower_connections::FollowerConnections;
-use crate::common::clock::Clock;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::image::MetadataImage;
 use crate::replication::append_queue::AppendQueue;
 use crate::replication::replicas::Replicas;
 

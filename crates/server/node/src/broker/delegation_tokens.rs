@@ -4,16 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_security::delegation_token::TokenKey;
+use ottla_security::principal::Principal;
+use ottla_security::security_protocol::SecurityProtocol;
+
 use super::context::Node;
 use super::request_context::RequestContext;
 use crate::broker::tasks::is_stopping;
 use crate::controller::operation::{Operation, OperationResponse};
 use crate::controller::refusal::Refuse;
 use crate::controller::tokens::TokenOperation;
-use crate::protocol::error_code::ErrorCode;
-use crate::security::delegation_token::TokenKey;
-use crate::security::principal::Principal;
-use crate::security::security_protocol::SecurityProtocol;
 
 /// The times in the response to a request that a handler refuses.
 pub(super) const NO_TIME: i64 = -1;

@@ -23,15 +23,16 @@ use super::context::{Broker, Node, Role};
 use super::handlers;
 use super::quota::account::Measured;
 pub use super::reply::DispatchError;
+use ottla_wire::protocol::acls::AclOperation;
+use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame;
+use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
+
 use super::reply::{IntoReply, Reply};
 use super::request_context::{ListenerKind, Peer, RequestContext, Waited};
 use crate::controller::refusal::Refuse;
-use crate::protocol::acls::AclOperation;
-use crate::protocol::api_key::{Api, ApiKey};
-use crate::protocol::codec::{DecodeError, Message, Reader};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::frame;
-use crate::protocol::messages::api_versions_response::ApiVersion;
 
 /// A reply, and how long the node must not read from the client after it (KIP-219).
 #[derive(Debug)]
@@ -108,9 +109,9 @@ macro_rules! served_apis {
             key: Api::$name.key(),
             min: $min,
             max: $max,
-            check: |body, version| decode::<crate::protocol::messages::$request>(body, version).map(drop),
+            check: |body, version| decode::<ottla_wire::protocol::messages::$request>(body, version).map(drop),
             handler: Handler::$listeners(|context, ctx, body| Box::pin(async move {
-                let request = decode::<crate::protocol::messages::$request>(body, ctx.api_version)
+                let request = decode::<ottla_wire::protocol::messages::$request>(body, ctx.api_version)
                     .map_err(|source| DispatchError::Malformed { key: ctx.api_key, version: ctx.api_version, source })?;
                 let mut answer = authorized!($rights $(($operation))?, context, ctx, request,
                     handlers::$handler::handle(context, ctx, request).await);

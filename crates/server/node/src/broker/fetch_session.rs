@@ -27,15 +27,16 @@ use std::collections::hash_map::Entry;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_security::principal::Principal;
+use ottla_log::storage::log::FetchIsolation;
+
 use crate::replication::leader_session::HURRY_EPOCH;
 use crate::replication::waiters::Waiter;
 use crate::replication::waiters::news::{News, Watch, WatchGuard};
-use crate::security::principal::Principal;
-use crate::storage::log::FetchIsolation;
 
 /// The session id of a request without a session.
 const NO_SESSION: i32 = 0;

@@ -11,14 +11,15 @@ pub(crate) mod mock;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::conn::{ConnectionOptions, RequestError};
+use ottla_client::nodes::{NodeConnections, NodeCredentials, NodeError, Purpose};
+use ottla_client::troubles::Troubles;
+use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::codec::{Message as _, Request};
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::config::BrokerConfig;
-use crate::client::conn::{ConnectionOptions, RequestError};
-use crate::client::nodes::{NodeConnections, NodeCredentials, NodeError, Purpose};
-use crate::client::troubles::Troubles;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::codec::{Message as _, Request};
-use crate::protocol::error_code::ErrorCode;
 
 /// How long it may take to connect to another broker.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -127,9 +128,9 @@ impl InterBroker {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
     use super::mock::{Mock, PEER};
     use super::*;
-    use crate::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
     #[tokio::test]
     async fn a_broker_is_called_where_the_metadata_says() {

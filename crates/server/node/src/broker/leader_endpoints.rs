@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use ottla_log::metadata::image::MetadataImage;
+
 use crate::broker::context::Broker;
-use crate::metadata::image::MetadataImage;
 
 /// Returns a partition's leader and leader epoch.
 pub(crate) fn leader_of(broker: &Broker, image: &MetadataImage, topic: &str, partition: i32) -> Option<(i32, i32)> {

@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
 
 const PERIOD_MS: u64 = 60_000;
 /// The most warnings in one period.

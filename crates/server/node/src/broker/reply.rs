@@ -1,9 +1,10 @@
 //! The possible results of a handler, and how they are sent to the client.
 
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message};
+use ottla_wire::protocol::frame::{self, Frame};
+
 use super::request_context::RequestContext;
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::codec::{DecodeError, EncodeError, Message};
-use crate::protocol::frame::{self, Frame};
 
 /// What a connection does after a request.
 #[derive(Debug)]

@@ -7,15 +7,15 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::task::AbortHandle;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
 
 use super::access::remembered::RememberedRights;
 use super::quota::account::Account;
-use crate::common::uuid::Uuid;
-use crate::protocol::api_key::{Api, ApiKey};
-use crate::protocol::messages::api_versions_response::ApiVersion;
 use crate::replication::partition::succession::LeaderPatience;
-pub use crate::security::principal::Principal;
-use crate::security::security_protocol::SecurityProtocol;
+pub use ottla_security::principal::Principal;
+use ottla_security::security_protocol::SecurityProtocol;
 
 /// The context of one request. It is cheap to create, because strings that live as long as the
 /// connection are shared.

@@ -2,10 +2,10 @@
 //! the store nor a disk.
 
 use ottla_tiered_storage::report::{PartitionReport, Sizes, TierReport};
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::context::Broker;
 use super::tiering::PartitionStatus;
-use crate::common::topic_partition::TopicPartition;
 
 /// Returns `None` for a broker that has no store and needs none.
 pub(crate) fn of_broker(broker: &Broker, is_wanted: impl Fn(&TopicPartition) -> bool) -> Option<TierReport> {

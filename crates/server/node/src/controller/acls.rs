@@ -8,22 +8,22 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use ottla_security::internal::Network;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{AccessControlEntry, AclsImage};
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_acls_request::AclCreation;
+use ottla_wire::protocol::messages::create_acls_response::AclCreationResult;
+use ottla_wire::protocol::messages::delete_acls_request::DeleteAclsFilter;
+use ottla_wire::protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
+use ottla_wire::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use ottla_wire::protocol::messages::*;
+use ottla_security::acl::{Acl, Resource, WILDCARD};
 
 use super::api_error::ApiError;
 use super::topics::TOO_LARGE;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{AccessControlEntry, AclsImage};
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_acls_request::AclCreation;
-use crate::protocol::messages::create_acls_response::AclCreationResult;
-use crate::protocol::messages::delete_acls_request::DeleteAclsFilter;
-use crate::protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
-use crate::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-use crate::protocol::messages::*;
-use crate::security::acl::{Acl, Resource, WILDCARD};
 
 /// The most ACLs in one response to DeleteAcls. An ACL is in it once for each filter that matches.
 const MAX_MATCHES: usize = 10 * MAX_RECORDS_PER_OPERATION;

@@ -1,12 +1,13 @@
 //! The first records that a new active controller writes. Source: Kafka's
 //! `ActivationRecordsGenerator`.
 
+use ottla_log::metadata::features::{self, MetadataVersion};
+use ottla_log::metadata::image::ConfigResourceType;
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_wire::protocol::messages::*;
+
 use super::Controller;
 use super::config_names::MIN_ISR;
-use crate::metadata::features::{self, MetadataVersion};
-use crate::metadata::image::ConfigResourceType;
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::protocol::messages::*;
 
 impl Controller {
     /// Returns the records with which a new cluster begins, or those that complete what the

@@ -4,14 +4,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration, TopicImage};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::replay;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_partition_request::{BrokerState, PartitionData};
+use ottla_wire::protocol::messages::*;
+
 use super::partition_change::{Election, PartitionChange};
 use super::{Controller, ControllerResult};
-use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration, TopicImage};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::metadata::replay;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_partition_request::{BrokerState, PartitionData};
-use crate::protocol::messages::*;
 
 impl Controller {
     pub fn alter_partition(&mut self, request: &AlterPartitionRequest) -> ControllerResult<AlterPartitionResponse> {

@@ -1,7 +1,7 @@
 //! An error that will be put into a response. Source: Kafka's `ApiError`.
 
-use crate::metadata::schema::InvalidConfig;
-use crate::protocol::error_code::ErrorCode;
+use ottla_log::metadata::schema::InvalidConfig;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 /// An error code, with Kafka's text if that says more than the code.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::Name;
 use ottla_balance::marks::{self, OF_CONTROLLER};
+use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
+use ottla_log::metadata::record::VersionedRecord;
 
 use super::api_error::ApiError;
 use super::config_names::BALANCER_CONFIGS;
@@ -15,8 +17,6 @@ use super::configs::{MAX_VALUE_LENGTH, config_record};
 use super::directories::is_cordoned;
 use super::partition_change::{Election, PartitionChange};
 use super::{Controller, ControllerResult};
-use crate::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
-use crate::metadata::record::VersionedRecord;
 
 /// The values of [`BALANCER_CONFIGS`] that are set for the whole cluster.
 pub(crate) type StoredSettings = [Option<String>; BALANCER_CONFIGS.len()];

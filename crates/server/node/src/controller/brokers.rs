@@ -13,6 +13,12 @@ use std::sync::Arc;
 
 use ottla_tiered_storage::backup::plan::awaits_restore;
 use ottla_wire::internal::Collect;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::features;
+use ottla_log::metadata::image::{PartitionRegistration, TopicImage, directory};
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
+use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
 use super::config_names::{MIN_ISR, UNCLEAN_ELECTION};
@@ -20,12 +26,6 @@ use super::operation::EndedBroker;
 use super::partition_change::{Election, PartitionChange};
 use super::sessions::{BrokerState, Pace};
 use super::{Controller, ControllerResult};
-use crate::common::uuid::Uuid;
-use crate::metadata::features;
-use crate::metadata::image::{PartitionRegistration, TopicImage, directory};
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::error_code::{ErrorCode, LaterErrorCode};
-use crate::protocol::messages::*;
 
 /// The number of partitions that a stopping broker hands over in one step.
 const HANDOVER_STEP: usize = 250;
@@ -436,7 +436,7 @@ impl Controller {
 
     fn handle_offline_directories(
         &self,
-        broker: &crate::metadata::image::BrokerRegistration,
+        broker: &ottla_log::metadata::image::BrokerRegistration,
         offline: &[Uuid],
         records: &mut Vec<VersionedRecord>,
     ) {

@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_log::internal::unapplied::applying_broker;
 use ottla_tiered_storage::records::is_own_topic;
 use ottla_wire::internal::java::trim;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::schema::EffectiveConfig;
 
 use super::Controller;
 use super::api_error::ApiError;
 use super::config_names::{CLEANUP_POLICY, MIN_ISR, TIERED};
 use super::config_source::DEFAULT;
-use crate::metadata::image::{ConfigResource, ConfigResourceType};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::metadata::schema::EffectiveConfig;
 
 type Configs = BTreeMap<String, String>;
 

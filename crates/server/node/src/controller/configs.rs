@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::internal::unapplied::is_reference;
 use ottla_wire::internal::{Collect, validation_configs};
+use ottla_wire::common::topic_name;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
 
 use super::api_error::{ApiError, error_of};
 use super::config_names::{MIN_ISR, TIERS_NEW_TOPICS};
 use super::config_policy::Accepted;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
-use crate::common::topic_name;
-use crate::metadata::image::{ConfigResource, ConfigResourceType};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
 
 const DEAD_LETTER_QUEUE: &str = "errors.deadletterqueue.topic.name";
 const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";

@@ -9,11 +9,12 @@ mod deeds;
 
 #[cfg(test)]
 pub(super) use self::deeds::WORDS;
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
+
 use self::deeds::{Deed, Deeds};
 use super::Controller;
 use super::operation::{Operation, PeriodicTask};
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
 
 /// A decision that waits for its commit.
 #[derive(Debug)]

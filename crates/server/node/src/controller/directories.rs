@@ -1,14 +1,15 @@
 //! Stores in which log directory of its broker each replica is (KIP-858). Source: Kafka's
 //! `ReplicationControlManager`.
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::BrokerRegistration;
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
+use ottla_wire::protocol::messages::*;
+
 use super::partition_change::PartitionChange;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
-use crate::common::uuid::Uuid;
-use crate::metadata::image::BrokerRegistration;
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
-use crate::protocol::messages::*;
 
 /// Returns whether no directory of a broker takes new replicas.
 pub(crate) fn is_cordoned(broker: &BrokerRegistration) -> bool {

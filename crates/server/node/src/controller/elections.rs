@@ -2,13 +2,14 @@
 //!
 //! Source: Kafka's `ReplicationControlManager`.
 
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
+use ottla_wire::protocol::messages::*;
+
 use super::api_error::ApiError;
 use super::partition_change::{Election, PartitionChange};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
-use crate::protocol::messages::*;
 
 /// The largest number of partitions whose leader one pass of balancing changes.
 const MAX_ELECTIONS_PER_PASS: usize = 1000;

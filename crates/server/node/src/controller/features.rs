@@ -10,16 +10,16 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_log::metadata::features::{self, MetadataVersion};
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
 use super::config_names::MIN_ISR;
 use super::config_policy::Accepted;
 use super::{Controller, ControllerResult};
-use crate::metadata::features::{self, MetadataVersion};
-use crate::metadata::image::{ConfigResource, ConfigResourceType};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
 
 /// The upgrade types of UpdateFeatures.
 const UPGRADE: i8 = 1;

@@ -27,7 +27,7 @@ pub mod elections;
 pub mod features;
 pub mod operation;
 pub mod partition_change;
-pub use crate::common::placement;
+pub use ottla_wire::common::placement;
 pub mod producer_ids;
 pub mod quotas;
 pub mod reassignments;
@@ -46,16 +46,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_wire::internal::Collect;
-
-use crate::common::random::Random;
-use crate::common::topic_name;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::features::{LATEST_METADATA_VERSION, MetadataVersion};
-use crate::metadata::image::{ConfigResource, MetadataImage};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::metadata::replay::ReplayError;
-use crate::metadata::schema::ConfigSchema;
-use crate::protocol::error_code::ErrorCode;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_name;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::features::{LATEST_METADATA_VERSION, MetadataVersion};
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::replay::ReplayError;
+use ottla_log::metadata::schema::ConfigSchema;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 /// The most records that one request may cause (`QuorumController.MAX_RECORDS_PER_USER_OP`).
 pub const MAX_RECORDS_PER_OPERATION: usize = 10_000;

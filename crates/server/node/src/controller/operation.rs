@@ -6,11 +6,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+
 use super::balancer::{BalancerOutcome, BalancerStep};
 use super::tokens::{TokenOperation, TokenSweep};
 use super::{Controller, ControllerResult};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
 
 /// AlterClientQuotas, with the results of the look-ups that need a network.
 #[derive(Debug, Clone, PartialEq)]

@@ -8,11 +8,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::common::uuid::Uuid;
-use crate::metadata::features::MetadataVersion;
-use crate::metadata::image::{LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE, PartitionRegistration};
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::messages::PartitionChangeRecord;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::{LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE, PartitionRegistration};
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::messages::PartitionChangeRecord;
 
 /// Which replicas an election may choose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -238,8 +238,8 @@ impl PartitionChange<'_> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_log::metadata::record::MetadataRecord;
     use super::*;
-    use crate::metadata::record::MetadataRecord;
 
     fn partition(replicas: &[i32], isr: &[i32], leader: i32) -> PartitionRegistration {
         PartitionRegistration {

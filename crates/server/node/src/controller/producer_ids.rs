@@ -1,9 +1,10 @@
 //! Hands out blocks of producer IDs. Source: Kafka's `ProducerIdControlManager`.
 
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+
 use super::{Controller, ControllerResult};
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
 
 /// The number of IDs in a block.
 pub const BLOCK_SIZE: i32 = 1000;

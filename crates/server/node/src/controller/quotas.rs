@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_log::metadata::image::ClientQuotaEntity;
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
-use crate::metadata::image::ClientQuotaEntity;
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
 
 /// The types of the names in an entity.
 pub const USER: &str = "user";

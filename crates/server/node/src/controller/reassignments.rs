@@ -7,16 +7,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_log::metadata::image::{MetadataImage, TopicImage};
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
+use ottla_wire::protocol::messages::alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse};
+use ottla_wire::protocol::messages::list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment};
+use ottla_wire::protocol::messages::*;
+
 use super::api_error::{ApiError, error_of};
 use super::partition_change::{Election, PartitionChange};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
-use crate::metadata::image::{MetadataImage, TopicImage};
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
-use crate::protocol::messages::alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse};
-use crate::protocol::messages::list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment};
-use crate::protocol::messages::*;
 
 impl Controller {
     /// Answers AlterPartitionReassignments: moves partitions to other replicas, or cancels such a

@@ -4,12 +4,12 @@
 //! Source: the `getErrorResponse` methods of Kafka's request classes.
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
 
 use super::acls;
 use super::api_error::ApiError;
-use crate::protocol::codec::Request;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
 
 /// A request that can be refused without being handled.
 pub trait Refuse: Request {

@@ -2,12 +2,12 @@
 //! [`ottla_tiered_storage::backup::topic`]. Kafka cannot do that.
 
 use ottla_tiered_storage::backup::topic::Commit;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{PartitionRegistration, directory};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::Controller;
 use super::api_error::ApiError;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{PartitionRegistration, directory};
-use crate::protocol::error_code::ErrorCode;
 
 impl Controller {
     /// Makes new partitions continue those of the deleted topic, and returns its id.

@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::validation_configs::{OF_KEYS, OF_VALUES};
+use ottla_wire::common::topic_name;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::Controller;
 use super::api_error::ApiError;
-use crate::common::topic_name;
-use crate::protocol::error_code::ErrorCode;
 
 /// The feature with which a node registers if it has a registry. It is never finalized, because a node
 /// without a registry could then not even start to turn validation off.

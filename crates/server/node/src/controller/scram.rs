@@ -6,14 +6,15 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::scram::{Mechanism, Verifiers};
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use ottla_wire::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use ottla_wire::protocol::messages::*;
+
 use super::api_error::ApiError;
 use super::{Controller, ControllerResult};
-use crate::common::scram::{Mechanism, Verifiers};
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
-use crate::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
-use crate::protocol::messages::*;
 
 /// The largest number of times that a password may be hashed.
 const MAX_ITERATIONS: i32 = 16_384;

@@ -7,14 +7,15 @@ mod sim;
 mod tokens;
 mod validation_backup;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::features;
+use ottla_log::metadata::image::{ConfigResourceType, LeaderRecoveryState, NO_LEADER};
+use ottla_log::metadata::schema::{EffectiveConfig, InvalidConfig};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
+use ottla_wire::protocol::messages::*;
+
 use super::*;
-use crate::common::uuid::Uuid;
-use crate::metadata::features;
-use crate::metadata::image::{ConfigResourceType, LeaderRecoveryState, NO_LEADER};
-use crate::metadata::schema::{EffectiveConfig, InvalidConfig};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
-use crate::protocol::messages::*;
 
 /// The definitions of configs that the controller's own rules need.
 pub(crate) struct StubSchema;
@@ -161,7 +162,7 @@ impl Cluster {
         (code, message)
     }
 
-    fn partition(&self, topic: &str, index: i32) -> Arc<crate::metadata::image::PartitionRegistration> {
+    fn partition(&self, topic: &str, index: i32) -> Arc<ottla_log::metadata::image::PartitionRegistration> {
         Arc::clone(self.controller.image().topics.partition(topic, index).expect("a partition"))
     }
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_log::metadata::image::ConfigResource;
+
 use super::Controller;
 use super::config_names::{CLEANUP_POLICY, TIERED};
-use crate::metadata::image::ConfigResource;
 
 impl Controller {
     /// The topic gets the config itself, because Apache Kafka has no default for it, and because a

@@ -4,16 +4,17 @@
 
 use std::fmt;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::DelegationToken;
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_log::metadata::snapshot::token_record;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+use ottla_security::delegation_token::TokenKey;
+use ottla_security::principal::Principal;
+
 use super::refusal::Refuse;
 use super::{Controller, ControllerResult};
-use crate::common::uuid::Uuid;
-use crate::metadata::image::DelegationToken;
-use crate::metadata::record::VersionedRecord;
-use crate::metadata::snapshot::token_record;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
-use crate::security::delegation_token::TokenKey;
-use crate::security::principal::Principal;
 
 const MAX_REMOVALS_PER_SWEEP: usize = 1000;
 

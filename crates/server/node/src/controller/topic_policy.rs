@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 
 use ottla_tiered_storage::records::is_own_topic;
 use tracing::warn;
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::topic_name;
+use ottla_log::metadata::config::ConfigError;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::api_error::ApiError;
 use super::config_names::TIERS_NEW_TOPICS;
-use crate::common::pattern::Pattern;
-use crate::common::topic_name;
-use crate::metadata::config::ConfigError;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::error_code::ErrorCode;
 
 const MIN_REPLICAS: &str = "topic.policy.min.replication.factor";
 const MIN_ISR: &str = "topic.policy.min.insync.replicas";

@@ -7,23 +7,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_tiered_storage::backup::topic::Commit;
 use ottla_wire::internal::Collect;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{ConfigResource, LeaderRecoveryState, PartitionRegistration, directory};
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ottla_wire::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use ottla_wire::protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
+use ottla_wire::protocol::messages::delete_topics_response::DeletableTopicResult;
+use ottla_wire::protocol::messages::*;
 
 use super::api_error::{ApiError, error_of};
 use super::config_policy::Accepted;
 use super::directories::is_cordoned;
 use super::placement::{UsableBroker, place};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, apply_quota};
-use crate::common::topic_name;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{ConfigResource, LeaderRecoveryState, PartitionRegistration, directory};
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
-use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
-use crate::protocol::messages::*;
 
 /// The largest number of partitions that one CreateTopics request may create.
 const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
@@ -330,7 +330,7 @@ impl Controller {
 
     /// Returns a record with the whole state of a partition.
     fn partition_record(&self, topic_id: Uuid, index: i32, partition: &PartitionRegistration) -> VersionedRecord {
-        crate::metadata::snapshot::partition_record(topic_id, index, partition, self.metadata_version())
+        ottla_log::metadata::snapshot::partition_record(topic_id, index, partition, self.metadata_version())
     }
 
     /// Answers CreatePartitions: adds partitions to topics, like

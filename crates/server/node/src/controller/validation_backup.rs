@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_wire::internal::validation_configs;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, TopicImage};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::Controller;
 use super::configs::config_record;
-use crate::common::uuid::Uuid;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, TopicImage};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::protocol::messages::ConfigRecord;
 
 const PREFIX: &str = "ottla.topic.";
 

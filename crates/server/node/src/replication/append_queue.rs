@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use ottla_log::internal::{is_any_stalled, unless_stalled, validation};
 use tokio::sync::Semaphore;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::protocol::batch::BatchView;
+use ottla_wire::protocol::compression::Compression;
+use ottla_log::storage::inflate::{Content, Inflaters};
 
 use super::partition::Partition;
-use crate::common::clock::Clock;
-use crate::protocol::batch::BatchView;
-use crate::protocol::compression::Compression;
-use crate::storage::inflate::{Content, Inflaters};
 
 /// Records above this size take long to compress with another codec.
 const HEAVY_RECOMPRESSION_BYTES: usize = 64 * 1024;
@@ -121,8 +121,9 @@ impl AppendQueue {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use ottla_wire::common::clock::SystemClock;
+
     use super::*;
-    use crate::common::clock::SystemClock;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
     async fn heavy_appends_take_turns() {

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
 
 use super::follower::{EpochEnd, Position, backoff_ms};
 use super::host::Host;
 use super::leader_session::{LeaderSession, PartitionKey};
 use super::partition::{FetchedRecords, Partition, PartitionAppendError};
 use super::tier_rebuild::{Cause, Outcome};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_response::PartitionData;
 
 /// How long at most a partition is not fetched after the limit for copies was exceeded.
 const THROTTLE_PAUSE_MS: u64 = 100;

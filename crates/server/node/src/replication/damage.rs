@@ -9,9 +9,8 @@ use ottla_log::internal::Stall;
 use ottla_log::internal::damage::report::{DamageReport, DamagedRange};
 use ottla_log::internal::damage::{Discoveries, discoveries};
 use tokio::sync::watch;
-
-use crate::common::topic_partition::TopicPartition;
-use crate::storage::log_dirs::LogDirs;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_log::storage::log_dirs::LogDirs;
 
 /// Damage says something about its disk even when it is repaired, for this long.
 const WORTH_TELLING_MS: i64 = 24 * 3_600_000;

@@ -2,9 +2,8 @@
 //! the cause.
 
 use tracing::info;
-
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::MetadataImage;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::MetadataImage;
 
 /// Logs what `delta`, which leads to `image`, does to the running process of this broker.
 pub(super) fn report(broker_id: i32, delta: &MetadataDelta, image: &MetadataImage) {

@@ -22,6 +22,17 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tracing::{debug, info};
+use ottla_client::conn::Connection;
+use ottla_client::nodes::{NodeConnections, Purpose};
+use ottla_client::troubles::Troubles;
+use ottla_log::metadata::image::BrokerRegistration;
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_request::ReplicaState;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
+use ottla_log::storage::dir_health::DirHealth;
+use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 use super::copies::{Copies, Unsettled};
 use super::follower::{EpochEnd, backoff_ms};
@@ -30,17 +41,6 @@ use super::leader_session::{HURRY_EPOCH, PartitionKey};
 use super::partition::Partition;
 use super::tier::RemoteTier;
 use super::tier_rebuild::{Cause, Leader, Rebuilder};
-use crate::client::conn::Connection;
-use crate::client::nodes::{NodeConnections, Purpose};
-use crate::client::troubles::Troubles;
-use crate::metadata::image::BrokerRegistration;
-use crate::protocol::codec::Request;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_request::ReplicaState;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
-use crate::storage::dir_health::DirHealth;
-use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 /// After this time, other tasks have their turn on the thread.
 const LONG_WORK_MS: u64 = 2;
@@ -561,11 +561,11 @@ type Offsets = HashMap<PartitionKey, Result<i64, ErrorCode>>;
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::clock::SystemClock;
+    use ottla_wire::common::topic_partition::TopicPartition;
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
     use super::*;
-    use crate::common::clock::SystemClock;
-    use crate::common::topic_partition::TopicPartition;
-    use crate::common::uuid::Uuid;
-    use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration};
 
     const TOPIC: Uuid = Uuid::from_u128(1000);
 

@@ -1,7 +1,7 @@
 //! What a follower decides: where to fetch, what to cut from its log, and when to try again. Pure.
 //! Source: `AbstractFetcherThread`.
 
-use crate::protocol::batch::Batches;
+use ottla_wire::protocol::batch::Batches;
 
 /// How far a follower's log goes, as it tells the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::protocol::batch::Batches;
-use crate::storage::config::LogConfig;
+use ottla_wire::protocol::batch::Batches;
+use ottla_log::storage::config::LogConfig;
 
 /// What a follower knows of gaps in its partition.
 #[derive(Default)]

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use ottla_log::internal::Task;
 use tokio::runtime::Handle;
+use ottla_wire::common::clock::Clock;
+use ottla_log::storage::log::{Log, Syncer};
 
 use super::partition::Partition;
-use crate::common::clock::Clock;
-use crate::storage::log::{Log, Syncer};
 
 /// The most threads that sync for one log directory.
 const THREADS: usize = 32;

@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
 use tracing::{debug, warn};
+use ottla_log::metadata::image::LeaderRecoveryState;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use ottla_wire::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response};
 
 use super::detour::{self, Work};
 use super::host::Host;
 use super::leader::IsrChange;
 use super::partition::{AcceptedIsr, Partition};
 use super::replicas::Replicas;
-use crate::metadata::image::LeaderRecoveryState;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
-use crate::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response};
 
 /// How long to wait after the controller has refused a whole request.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -165,11 +165,11 @@ fn accepted(data: &alter_partition_response::PartitionData) -> Result<AcceptedIs
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::clock::SystemClock;
+    use ottla_wire::common::topic_partition::TopicPartition;
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::metadata::image::PartitionRegistration;
     use super::*;
-    use crate::common::clock::SystemClock;
-    use crate::common::topic_partition::TopicPartition;
-    use crate::common::uuid::Uuid;
-    use crate::metadata::image::PartitionRegistration;
 
     #[test]
     fn a_change_that_the_controller_has_not_made_is_counted() {

@@ -12,9 +12,10 @@ mod resting;
 
 use std::sync::Arc;
 
+use ottla_log::metadata::image::{ClusterImage, PartitionRegistration};
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::waiters::news::Watch;
-use crate::metadata::image::{ClusterImage, PartitionRegistration};
-use crate::protocol::error_code::ErrorCode;
 
 /// What the leader sees when it decides.
 #[derive(Clone, Copy)]

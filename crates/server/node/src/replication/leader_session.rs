@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_client::internal::FetchOrder;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::FetchRequest;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+
 use super::follower::Position;
-use crate::client::internal::FetchOrder;
-use crate::common::uuid::Uuid;
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
 /// A topic's id and a partition's number.
 pub type PartitionKey = (Uuid, i32);

@@ -33,20 +33,20 @@ use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard};
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{ClusterImage, PartitionRegistration};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::errors::{AppendError, StorageError};
+use ottla_log::storage::inflate::Content;
+use ottla_log::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, Log, VerificationGuard};
+
 use super::counters::CopyState;
 use super::gaps::Gaps;
 use super::host::Host;
 use super::leader::{Followers, Moment};
 use super::replica_log::ReplicaLog;
 use super::waiters::{Registration, Waiter, WaiterSet};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{ClusterImage, PartitionRegistration};
-use crate::protocol::error_code::ErrorCode;
-use crate::storage::errors::{AppendError, StorageError};
-use crate::storage::inflate::Content;
-use crate::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, Log, VerificationGuard};
-
 use agreement::Agreement;
 pub use following::FetchedRecords;
 pub use isr::AcceptedIsr;

@@ -1,13 +1,12 @@
 //! Asks another replica for its offsets. Except for those of `end_of_epoch`, the errors are phrases
 //! that lack their subject.
 
-use crate::client::conn::Connection;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::ListOffsetsRequest;
-use crate::protocol::messages::OffsetForLeaderEpochRequest;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use ottla_client::conn::Connection;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use ottla_wire::protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
 
 pub(crate) struct PeerOffsets {
     pub(crate) local_log_start_offset: i64,

@@ -5,10 +5,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::storage::config::LogConfig;
-use crate::storage::dir_health::DirHealth;
-use crate::storage::errors::{AppendError, ReadError, StorageError};
-use crate::storage::log::{AppendInfo, FetchIsolation, LeaderAppend, Log, ReadInfo};
+use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::dir_health::DirHealth;
+use ottla_log::storage::errors::{AppendError, ReadError, StorageError};
+use ottla_log::storage::log::{AppendInfo, FetchIsolation, LeaderAppend, Log, ReadInfo};
 
 /// The log of one replica.
 pub trait ReplicaLog {

@@ -29,6 +29,17 @@ use tracing::{debug, error, info, warn};
 
 use self::changes::{Arrears, Change};
 pub(crate) use self::tiers::TierConfigs;
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::log::Log;
+use ottla_log::storage::log_dirs::{LogDirs, LogDirsError};
+
 use self::tiers::Tiers;
 use super::fencing;
 use super::fetcher::Fetchers;
@@ -36,16 +47,6 @@ use super::group_commit::GroupCommit;
 use super::host::Host;
 use super::leader_session::PartitionKey;
 use super::partition::Partition;
-use crate::common::clock::SystemClock;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory};
-use crate::metadata::publisher::Publisher;
-use crate::protocol::error_code::ErrorCode;
-use crate::storage::config::LogConfig;
-use crate::storage::log::Log;
-use crate::storage::log_dirs::{LogDirs, LogDirsError};
 
 /// `replica.lag.time.max.ms` by default.
 const MAX_LAG_MS: u64 = 30_000;

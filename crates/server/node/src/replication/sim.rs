@@ -7,13 +7,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_wire::common::histories;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{BrokerRegistration, ClusterImage, LeaderRecoveryState, NO_LEADER, PartitionRegistration};
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::follower::{EpochEnd, Position, truncation_offset};
 use super::leader::{FollowerFetch, Followers, IsrChange, Moment};
-use crate::common::histories;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{BrokerRegistration, ClusterImage, LeaderRecoveryState, NO_LEADER, PartitionRegistration};
-use crate::protocol::error_code::ErrorCode;
 
 const BROKERS: [i32; 3] = [1, 2, 3];
 const MIN_INSYNC_REPLICAS: i64 = 2;
@@ -27,7 +28,7 @@ struct Record {
     value: u64,
 }
 
-/// A log with the rules of [`crate::storage::log::Log`] as far as replication needs them.
+/// A log with the rules of [`ottla_log::storage::log::Log`] as far as replication needs them.
 #[derive(Debug, Clone, Default)]
 struct ModelLog {
     records: Vec<Record>,

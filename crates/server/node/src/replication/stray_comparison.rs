@@ -5,10 +5,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::protocol::batch::{BatchHeader, Batches};
-use crate::storage::config::LogConfig;
-use crate::storage::fs;
-use crate::storage::inspect::{InspectError, LogFile};
+use ottla_wire::protocol::batch::{BatchHeader, Batches};
+use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::fs;
+use ottla_log::storage::inspect::{InspectError, LogFile};
 
 const PIECE_BYTES: u64 = 1 << 20;
 

@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use crate::common::topic_partition::TopicPartition;
-use crate::metadata::image::{ConfigResource, MetadataImage};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 
 /// Usage is remembered for this many seconds, as with Kafka's default of
 /// `replication.quota.window.num`.

@@ -3,11 +3,11 @@
 use std::pin::Pin;
 
 use ottla_log::internal::tier::RemoteEnd;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 
 use super::partition::Partition;
-use crate::common::topic_name;
-use crate::common::topic_partition::TopicPartition;
-use crate::metadata::image::{ConfigResource, MetadataImage};
 
 pub(crate) type SegmentEnd<'a> = Pin<Box<dyn Future<Output = Result<Option<RemoteEnd>, String>> + Send + 'a>>;
 pub(crate) type Confirmation<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>;

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use ottla_log::internal::tier::RemoteEnd;
 use tokio::sync::Semaphore;
+use ottla_client::conn::Connection;
+use ottla_log::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP};
 
 use super::partition::Partition;
 use super::peer_offsets::{end_of_epoch, list_offset};
 use super::tier::RemoteTier;
-use crate::client::conn::Connection;
-use crate::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP};
 
 const REBUILDS_AT_ONCE: usize = 32;
 /// A follower that could copy from its leader waits for the store for this part of

@@ -5,10 +5,10 @@
 
 use clap::Arg;
 use clap::builder::PossibleValuesParser;
+use ottla_wire::common::suggest;
 
 use super::Options;
 use crate::exit::Usage;
-use crate::suggest;
 
 pub struct ToolCommand {
     pub name: &'static str,

@@ -2,9 +2,9 @@
 //! are expanded so that tools read only Kafka's forms.
 
 use clap::{Arg, Command};
+use ottla_client::internal::{AddressMap, with_default_port};
 
 use super::Options;
-use crate::client::internal::{AddressMap, with_default_port};
 use crate::exit::Usage;
 use crate::{advertised, time};
 

@@ -4,9 +4,9 @@
 use std::cmp::Reverse;
 
 use clap::{Arg, Command};
+use ottla_wire::common::suggest;
 
 use super::OtherTools;
-use crate::suggest;
 
 /// A hint names at most this many tools.
 const NAMED: usize = 3;

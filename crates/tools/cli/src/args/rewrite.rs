@@ -6,11 +6,11 @@
 use std::collections::VecDeque;
 
 use clap::{Arg, Command};
+use ottla_wire::common::suggest;
 
 use super::former::{self, Read};
 use super::{OtherTools, Takes, later, letters, misplaced, pasted, takes};
 use crate::exit::Usage;
-use crate::suggest;
 
 /// A command line rewritten for clap.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -10,16 +10,15 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use ottla_wire::internal::Backoff;
-use ottla_wire::internal::Collect;
 use tokio::time::{Instant, sleep_until, timeout_at};
+use ottla_client::admin::Admin;
+use ottla_client::conn::{ConnectError, RequestError};
+use ottla_client::consumer::{Consumer, ConsumerError};
+use ottla_client::producer::Producer;
+use ottla_client::share_consumer::{ShareConsumer, ShareConsumerError};
+use ottla_client::{ClientConfig, ClientError, ClientKind, Cluster};
+use ottla_wire::internal::{Backoff, Collect};
 
-use crate::client::admin::Admin;
-use crate::client::conn::{ConnectError, RequestError};
-use crate::client::consumer::{Consumer, ConsumerError};
-use crate::client::producer::Producer;
-use crate::client::share_consumer::{ShareConsumer, ShareConsumerError};
-use crate::client::{ClientConfig, ClientError, ClientKind, Cluster};
 use crate::connect_error::has_no_address;
 use crate::progress::Boxed;
 use crate::session::{NOTICE_AFTER, Session};
@@ -181,7 +180,7 @@ pub async fn reach_or_begin<C: Client>(session: &Session, config: &ClientConfig,
 /// Runs the command of a login before a spinner can overwrite its question at the terminal.
 fn get_secret(config: &ClientConfig, deadline: Option<Instant>) -> Boxed<'_, Result<(), ClientError>> {
     Box::pin(async move {
-        let prepared = crate::client::internal::prepare_login(config);
+        let prepared = ottla_client::internal::prepare_login(config);
         let Some(deadline) = deadline else { return Ok(prepared.await?) };
         Ok(timeout_at(deadline, prepared).await.unwrap_or(Ok(()))?)
     })

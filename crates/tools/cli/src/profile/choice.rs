@@ -15,15 +15,15 @@ use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use ottla_serdes::internal::{self as serdes, RegistryUrl};
+use ottla_client::internal::{CONNECT_TO, CONNECT_TO_OVERRIDES};
+use ottla_client::{ChangeGuard, Profile, ProfileChooser};
+use ottla_wire::protocol::api_key::Api;
 
 use super::addresses::{self, Addresses};
 use super::clusters::{COMMON_IDS, Clusters, Seen};
 use super::store::{Entry, Profiles};
-use crate::client::internal::{CONNECT_TO, CONNECT_TO_OVERRIDES};
-use crate::client::{ChangeGuard, Profile, ProfileChooser};
 use crate::consent::Consent;
 use crate::local_broker::LocalBroker;
-use crate::protocol::api_key::Api;
 use crate::session::Session;
 
 /// How the user has chosen a profile.
@@ -426,8 +426,8 @@ fn seen(id: Option<&str>, mut nodes: Vec<String>) -> Seen {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::{ClientConfig, ClientKind};
     use super::*;
-    use crate::client::{ClientConfig, ClientKind};
 
     const PROFILES: &str = r#"{"profiles": {
         "far": {"properties": {"bootstrap.servers": "far:1"}},

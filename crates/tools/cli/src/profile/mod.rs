@@ -5,14 +5,15 @@
 //! precedence over the profile's properties.
 //!
 //! Invariant: changes that a profile forbids are refused at the place where requests are sent
-//! ([`ChangeGuard`](crate::client::ChangeGuard)), whichever tool sends them.
+//! ([`ChangeGuard`](ottla_client::ChangeGuard)), whichever tool sends them.
 
 mod addresses;
 mod choice;
 mod clusters;
 mod store;
 
-use crate::client::ProfileChooser;
+use ottla_client::ProfileChooser;
+
 use crate::session::Session;
 
 pub(crate) use choice::{Choice, ChosenBy, ChosenProfile};

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
+use ottla_wire::common::{suggest, text};
 
 use crate::client_properties::read_properties;
-use crate::common::{suggest, text};
 use crate::exit::Failure;
 use crate::json_fields::refuse_repeated_fields;
 use crate::session::Session;

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_security::acl::Resource;
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_client::admin::{AccessControlEntry, AclBindingFilter, ResourcePattern};
+use ottla_cli::exit::{Failure, Usage};
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
+use ottla_wire::common::suggest;
 
 use super::options::{in_pascal_case, pattern_type};
-use crate::args::Options;
-use crate::client::admin::{AccessControlEntry, AclBindingFilter, ResourcePattern};
-use crate::exit::{Failure, Usage};
-use crate::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
-use crate::suggest;
 
 /// Access control entries by the resource that they apply to.
 pub(super) type Entries = BTreeMap<ResourcePattern, BTreeSet<AccessControlEntry>>;

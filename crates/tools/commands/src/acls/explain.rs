@@ -12,19 +12,19 @@ use ottla_security::acl::{Acl, Authorizer, Decision, Resource, WILDCARD, host_te
 use ottla_security::internal::why_network_is_inert;
 use ottla_security::principal::Principal;
 use serde_json::{Value, json};
+use ottla_cli::args::Options;
+use ottla_client::admin::{AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern};
+use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::output::{Format, Tone, paint, print_json, printable};
+use ottla_wire::protocol::acls::AclPermissionType::{Allow, Deny};
+use ottla_wire::protocol::acls::{AclOperation, PatternType};
+use ottla_cli::session::Session;
+use ottla_wire::common::suggest;
 
 use super::entries;
 use super::options::in_pascal_case;
-use crate::args::Options;
-use crate::client::admin::{AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern};
-use crate::common::inert::shell_word;
-use crate::common::uuid::Uuid;
-use crate::exit::{Exit, Usage};
-use crate::output::{Format, Tone, paint, print_json, printable};
-use crate::protocol::acls::AclPermissionType::{Allow, Deny};
-use crate::protocol::acls::{AclOperation, PatternType};
-use crate::session::Session;
-use crate::suggest;
 
 /// Asks whether a principal may do one thing.
 pub(super) struct Question {

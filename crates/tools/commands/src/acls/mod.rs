@@ -11,22 +11,23 @@ mod options;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
-use entries::Entries;
-use options::Action;
 use ottla_client::internal::matches_networks;
 use ottla_security::internal::why_network_is_inert;
 use ottla_wire::internal::Collect;
 use serde_json::Value;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
+use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, print_json, printable, text};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
+use ottla_client::ClientError;
+use ottla_client::admin::{AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern};
+use ottla_wire::protocol::acls::{AclPermissionType, PatternType};
+use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::args::Options;
-use super::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
-use super::output::{Cut, Format, Table, TableCell, Tone, print_json, printable, text};
-use super::session::Session;
-use super::{Parser, Tool, connect};
-use crate::client::ClientError;
-use crate::client::admin::{AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern};
-use crate::protocol::acls::{AclPermissionType, PatternType};
-use crate::protocol::error_code::ErrorCode;
+use entries::Entries;
+use options::Action;
 
 pub(crate) use options::operation_names;
 

@@ -3,12 +3,11 @@
 //! Source: `AclCommand.AclCommandOptions`.
 
 use clap::Command;
-
-use crate::args::{self, Options, bootstrap_controller, connection_args, flag, optional_value, value};
-use crate::connect;
-use crate::exit::Usage;
-use crate::protocol::acls::{AclOperation, PatternType};
-use crate::session::Session;
+use ottla_cli::args::{self, Options, bootstrap_controller, connection_args, flag, optional_value, value};
+use ottla_cli::connect;
+use ottla_cli::exit::Usage;
+use ottla_wire::protocol::acls::{AclOperation, PatternType};
+use ottla_cli::session::Session;
 
 pub(super) fn command() -> Command {
     let command = args::command("kafka-acls", "List, add and remove access control lists (ACLs)")

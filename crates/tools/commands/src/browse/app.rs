@@ -7,6 +7,7 @@ use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use unicode_width::UnicodeWidthStr;
+use ottla_cli::output::{Cut, TableCell, Tone, cut, printable, wrapped};
 
 use super::canvas::{Canvas, QUIET, SELECTED, STRONG, line, style};
 use super::groups::Groups;
@@ -15,7 +16,6 @@ use super::keys::{HELP, Hints, Key, Question, Request};
 use super::prompt::Prompt;
 use super::records::Records;
 use super::topics::{self, Topics};
-use crate::output::{Cut, TableCell, Tone, cut, printable, wrapped};
 
 /// Terminals drop or cut a larger text for their clipboard.
 const MOST_COPIED: usize = 64 << 10;

@@ -11,10 +11,10 @@ use ratatui::buffer::{Buffer, Cell};
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 use unicode_width::UnicodeWidthStr;
+use ottla_wire::common::inert;
+use ottla_cli::output::{Cut, GAP, MISSING, TableCell, Tone, cut, printable};
 
-use crate::common::inert;
 use crate::counts::counted_with_commas;
-use crate::output::{Cut, GAP, MISSING, TableCell, Tone, cut, printable};
 
 pub(super) const STRONG: Style = Style::new().add_modifier(Modifier::BOLD);
 pub(super) const QUIET: Style = Style::new().add_modifier(Modifier::DIM);

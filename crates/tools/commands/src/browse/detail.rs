@@ -8,14 +8,14 @@ use ottla_record_tools::readable::{self, Kind, Layout};
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
 use unicode_width::UnicodeWidthChar;
+use ottla_wire::common::inert;
+use ottla_cli::time::TimeFormat;
 
 use super::canvas::{Canvas, QUIET, STRONG, count, line};
 use super::job::{Context, Job};
 use super::keys::Step;
 use super::reading::pages;
 use super::reading::row::{Part, Row};
-use crate::common::inert;
-use crate::time::TimeFormat;
 
 /// A larger key or value is shown as it is written. Indented JSON can be many times as large.
 const MOST_FORMATTED: usize = 1 << 20;

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use ratatui::layout::Rect;
 use tokio::sync::watch;
+use ottla_cli::output::{Cut, MISSING, TableCell, Tone, or_missing};
 
 use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate, style};
 use super::job::{Context, Job, Wanted, want};
@@ -12,7 +13,6 @@ use super::list::{Catalog, Selection};
 use super::reading::groups::{self, Report};
 use crate::group_status::{GroupStatus, Member, duration_text};
 use crate::group_tools::lag::{Lag, lag_tone};
-use crate::output::{Cut, MISSING, TableCell, Tone, or_missing};
 
 const GROUPS: [Column; 9] = [
     Column::text("GROUP", Cut::Middle, 30),

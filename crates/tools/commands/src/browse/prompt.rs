@@ -4,10 +4,10 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use unicode_width::UnicodeWidthStr;
+use ottla_cli::output::{Cut, cut, printable};
 
 use super::canvas::{Canvas, SELECTED, STRONG};
 use super::keys::Question;
-use crate::output::{Cut, cut, printable};
 
 /// The most bytes of an input. More is a paste by mistake.
 const LONGEST: usize = 4096;

@@ -5,6 +5,10 @@ use std::path::PathBuf;
 use ottla_record_tools::lens::Search;
 use ottla_record_tools::readable::{self, Layout};
 use ratatui::layout::Rect;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_cli::exit::excerpt;
+use ottla_cli::output::{Cut, MISSING, TableCell, Tone, cut, wrapped};
+use ottla_cli::time::{self, TimeFormat};
 
 use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate};
 use super::detail::{Detail, style_of};
@@ -15,10 +19,6 @@ use super::reading::pages::Origin;
 use super::reading::row::{Part, Row};
 use super::reading::source::Scope;
 use super::window::Window;
-use crate::common::clock::{Clock, SystemClock};
-use crate::exit::excerpt;
-use crate::output::{Cut, MISSING, TableCell, Tone, cut, wrapped};
-use crate::time::{self, TimeFormat};
 
 const COLUMNS: [Column; 5] = [
     Column::number("TIME (UTC)", 0).optional(),

@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use indicatif::HumanBytes;
 use ratatui::layout::Rect;
 use tokio::sync::watch;
+use ottla_cli::output::{Cut, MISSING, TableCell, Tone};
 
 use super::canvas::{Canvas, Column, count, rate};
 use super::job::{Context, Job, Wanted, want};
 use super::keys::{Hints, Key, Question, Request};
 use super::list::Catalog;
 use super::reading::topics::{self, Figures, Report};
-use crate::output::{Cut, MISSING, TableCell, Tone};
 
 pub(super) const HINTS: Hints = &[("Enter", "records"), ("/", "filter"), ("s", "sort"), ("Tab", "groups")];
 

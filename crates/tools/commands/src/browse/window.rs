@@ -5,13 +5,14 @@
 
 use std::collections::VecDeque;
 
+use ottla_wire::common::uuid::Uuid;
+
 use super::job::{Context, Job};
 use super::keys::Step;
 use super::list::Selection;
 use super::reading::pages::{self, Direction, Extent, Fresh, Origin, Progress};
 use super::reading::row::Row;
 use super::reading::source::{Offsets, Scope};
-use crate::common::uuid::Uuid;
 
 const MOST_ROWS: usize = 2000;
 

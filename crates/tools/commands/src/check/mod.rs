@@ -35,16 +35,16 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Arg, Command, ValueHint};
 use indicatif::{ProgressBar, ProgressStyle};
-
-use super::args::{self, Options, flag, with_general_args};
-use super::exit::{Exit, Failure, Usage};
-use super::session::Session;
-use nodes::Node;
+use ottla_cli::args::{self, Options, flag, with_general_args};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::session::Session;
 use ottla_log::internal::accept_loss;
 use ottla_log::storage::check::{CheckedLog, Checker, Finding, Repair, repair, repair_checkpoints, restore, set_aside};
 use ottla_log::storage::fs;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
 use ottla_record_tools::remote_options::{self, Remote};
+
+use nodes::Node;
 use report::Report;
 pub(crate) use start::CheckStart;
 
@@ -87,7 +87,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString], check_start: Option
     let options = Options::parse_among(super::other_tools, command(), &args::utf8(words.to_vec())?, false)?;
     session.choose(&options);
     if options.has("help") {
-        return super::help(session, command(), options.typed());
+        return ottla_cli::help::help(session, command(), options.typed());
     }
     options.only_with("topic", &["remote"])?;
     options.only_with("uploads-end", &["repair", "accept-loss"])?;

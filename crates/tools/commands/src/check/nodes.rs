@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::super::exit::Failure;
+use ottla_cli::exit::Failure;
 use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::{META_PROPERTIES, MetaProperties};

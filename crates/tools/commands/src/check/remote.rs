@@ -13,11 +13,10 @@ use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, S
 use ottla_wire::common::inert;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
-
-use crate::args::Options;
-use crate::exit::{Exit, Usage};
-use crate::output::{Format, print_json};
-use crate::session::{Session, runtime};
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::{Session, runtime};
 
 const CONCURRENT_SEGMENTS: usize = 8;
 

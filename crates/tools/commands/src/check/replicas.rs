@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 use ottla_log::storage::check::CheckedLog;
 use ottla_log::storage::check::replicas::{Difference, Replica, compare as compare_replicas};
 use ottla_log::storage::errors::StorageError;

@@ -4,12 +4,12 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-
-use super::super::output::{Format, print_json};
-use super::super::session::Session;
-use super::replicas::Comparison;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
 use ottla_log::storage::check::replicas::Difference;
 use ottla_log::storage::check::{CheckedLog, Counts, Finding, Repair};
+
+use super::replicas::Comparison;
 
 /// The number of notes that are printed as text.
 const NOTES: usize = 10;

@@ -6,11 +6,10 @@
 use std::io::Write;
 
 use serde_json::{Value, json};
-
-use crate::args::Options;
-use crate::exit::{Exit, Failure, Usage};
-use crate::output::{Format, print_json};
-use crate::session::Session;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
 use ottla_log::internal::{StartCheck, StartFinding};
 use ottla_wire::common::inert;
 

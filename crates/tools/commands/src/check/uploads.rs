@@ -1,11 +1,12 @@
 //! Keeps `--repair` and `--accept-loss` from dropping records that tiered storage has. Readers would
 //! skip them, and a log that was cut would give their offsets out again.
 
-use super::super::args::Options;
-use super::super::exit::{Failure, Usage};
-use super::report::Report;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Failure, Usage};
 use ottla_log::storage::check::CheckedLog;
 use ottla_log::storage::fs;
+
+use super::report::Report;
 
 /// Fails if `log` is tiered and may have uploaded `offset`, which is about to be dropped.
 pub(super) fn spare(options: &Options, report: &Report, log: &CheckedLog, offset: i64) -> anyhow::Result<()> {

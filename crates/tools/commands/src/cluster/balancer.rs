@@ -7,14 +7,14 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, printable, text};
+use ottla_cli::session::Session;
 
-use crate::args::Options;
-use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
-use crate::exit::{Exit, Failure, Usage};
 use crate::moves::balancer_status::balancer_status;
 use crate::moves::start::{PATIENCE, PAUSE};
-use crate::output::{Cut, Format, Table, TableCell, number, print_json, printable, text};
-use crate::session::Session;
 
 const PAUSED: &str = "balancer.paused";
 

@@ -6,19 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_cli::brokers::Registered;
+use ottla_client::admin::{Admin, ConfigSource, PartitionReassignment};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
 
 use super::throttles::{self, Throttles};
-use crate::brokers::Registered;
-use crate::client::admin::{Admin, ConfigSource, PartitionReassignment};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Failure;
 use crate::moves::Assignment;
 use crate::moves::disks::Disks;
 use crate::moves::guard::{self, Placement};
 use crate::moves::spread::{State, Wish, spread};
 use crate::moves::stalls;
 use crate::moves::summary::Summary;
-use crate::session::Session;
 
 pub(super) const CORDONED: &str = "cordoned.log.dirs";
 

@@ -16,19 +16,19 @@ use std::time::Duration;
 
 use ottla_balance::{Balancer, Timers, excluded_topics};
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, ElectionType};
+use ottla_wire::common::pattern::Pattern;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::time;
 
 use super::resize::AGAIN;
 use super::throttles::Throttles;
-use crate::args::Options;
-use crate::client::admin::{Admin, ElectionType};
-use crate::common::pattern::Pattern;
 use crate::counts::counted;
-use crate::exit::{Exit, Failure, Usage};
 use crate::moves::{self, guard};
-use crate::output::{Format, print_json};
-use crate::session::Session;
-use crate::signals::Signals;
-use crate::time;
 use rounds::Rounds;
 use survey::Survey;
 

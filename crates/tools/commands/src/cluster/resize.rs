@@ -12,23 +12,23 @@ use std::io::Write;
 use ottla_wire::internal::Collect;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use ottla_cli::brokers::Registered;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ElectionType};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, print_json};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
 
 use super::plan::{CORDONED, Goal, Plan, Request, plan};
 use super::throttles;
-use crate::brokers::Registered;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ElectionType};
-use crate::common::topic_partition::TopicPartition;
 use crate::counts::counted;
-use crate::exit::{Exit, Failure};
 use crate::moves::start::{PATIENCE, PAUSE, start};
 use crate::moves::summary::Move;
 use crate::moves::{guard, ids};
-use crate::output::{Format, print_json};
-use crate::protocol::error_code::ErrorCode;
 use crate::reassign_partitions;
-use crate::session::Session;
-use crate::signals::Signals;
 
 /// The most partitions that move at a time. It limits the extra space that a move needs, and keeps
 /// the lists of throttled replicas below the limit for a config's value.

@@ -7,13 +7,12 @@ use std::time::Duration;
 use ottla_log::internal::damage::report::{self, DamageReport};
 use serde_json::{Value, json};
 use tokio::time::sleep;
-
-use crate::client::admin::Admin;
-use crate::exit::{Exit, Failure};
-use crate::output::{Format, Table, TableCell, number, print_json, printable};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
-use crate::session::Session;
+use ottla_client::admin::Admin;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
+use ottla_cli::session::Session;
 
 const PAUSE: Duration = Duration::from_millis(200);
 /// A repair that has failed gets this many more pauses, because its source may be under repair too.

@@ -11,18 +11,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_balance::marks::{self, DIRECTORY, FOLLOWER, LEADER, LISTS, OF_REBALANCING, OF_RESIZING, SIDES, Side, is_own, mark, numbers};
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
+use ottla_cli::brokers::{Registered, down};
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource, TopicPartitionReplica};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
-use crate::brokers::{Registered, down};
-use crate::client::ClientError;
-use crate::client::admin::{
-    Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource, TopicPartitionReplica,
-};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Failure;
 use crate::moves::start::PATIENCE;
 use crate::moves::summary::Move;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 /// The topics that take no throttle from `rebalance`, which goes on with the others.
 pub(super) type Refusals = BTreeMap<String, ClientError>;

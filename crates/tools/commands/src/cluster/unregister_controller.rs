@@ -3,14 +3,14 @@
 use std::io::Write;
 
 use serde_json::json;
+use ottla_client::ClientError;
+use ottla_client::admin::Admin;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, print_json};
+use ottla_wire::protocol::error_code::LaterErrorCode;
+use ottla_cli::session::Session;
 
-use crate::client::ClientError;
-use crate::client::admin::Admin;
-use crate::exit::{Exit, Failure};
 use crate::feature_levels::require_controller_unregistration;
-use crate::output::{Format, print_json};
-use crate::protocol::error_code::LaterErrorCode;
-use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, admin: &Admin, id: i32, dry_run: bool) -> anyhow::Result<Exit> {
     require_controller_unregistration(admin).await?;

@@ -9,19 +9,21 @@ use std::fmt::Write;
 use ottla_log::internal::unapplied;
 use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::outcome::Outcome;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_cli::{brokers, java_exception};
+use ottla_wire::common::suggest;
 
 use super::changes::Changes;
 use super::dead_letters::warn_of_unusable_queue;
 use super::entity::EntityType;
 use super::known;
 use super::options::Request;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType};
-use crate::exit::{Exit, Failure};
-use crate::outcome::Outcome;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
-use crate::{brokers, java_exception, losses, suggest};
+use crate::losses;
 
 const TOO_OLD: &str = "The INCREMENTAL_ALTER_CONFIGS API is not supported by the cluster. The API is supported starting from version 2.3.0. \
      You may want to use an older version of this tool to interact with your cluster, or upgrade your brokers to version 2.3.0 or newer to \

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli::args::Options;
+use ottla_wire::common::properties;
+use ottla_wire::common::scram::Mechanism;
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+
 use super::entity::EntityType;
 use super::{known, pairs};
-use crate::args::Options;
-use crate::common::properties;
-use crate::common::scram::Mechanism;
-use crate::connect::{self, ConnectError};
-use crate::exit::Failure;
-use crate::session::Session;
 use crate::units;
 
 /// Configs to change. The values may be secrets, so this type does not implement `Debug`.

@@ -1,11 +1,12 @@
 //! Warns when a share group names a dead letter queue that cannot take letters. The brokers accept
 //! the name, and only their log tells of the mistake when the first record is rejected.
 
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+
 use super::changes::Changes;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceType};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 const NAME: &str = "errors.deadletterqueue.topic.name";
 const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";

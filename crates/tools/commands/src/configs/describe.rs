@@ -6,22 +6,21 @@ use std::io::Write;
 
 use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
+use ottla_cli::brokers::Registered;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource, ListGroupsFilter};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_log::metadata::config::{DefaultValue, documentation, synonyms};
+use ottla_cli::output::{Cut, Format, TableCell, Tone, paint, print_json, printable, text};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_wire::common::{topic_name, suggest};
+use ottla_cli::{select, java_exception};
 
 use super::entity::EntityType;
 use super::known;
 use super::meaning::{Meanings, Row};
 use super::options::Request;
-use crate::brokers::Registered;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource, ListGroupsFilter};
-use crate::common::topic_name;
-use crate::exit::{Exit, Failure};
-use crate::metadata::config::{DefaultValue, documentation, synonyms};
-use crate::output::{Cut, Format, TableCell, Tone, paint, print_json, printable, text};
-use crate::protocol::error_code::ErrorCode;
-use crate::select;
-use crate::session::Session;
-use crate::{java_exception, suggest};
 
 /// Returns the line above an entity's configs. An empty name means the defaults of all entities.
 pub(super) fn heading(type_: EntityType, name: &str, all: bool) -> String {
@@ -275,8 +274,8 @@ fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::admin::{ConfigSynonym, ConfigType};
     use super::*;
-    use crate::client::admin::{ConfigSynonym, ConfigType};
 
     fn entry(name: &str, value: Option<&str>, source: ConfigSource, synonyms: &[(ConfigSource, &str, &str)]) -> ConfigEntry {
         let synonyms = synonyms.iter().map(|(source, name, value)| ConfigSynonym {

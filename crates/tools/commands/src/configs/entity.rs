@@ -1,6 +1,6 @@
 //! The types of entities that have configs, under the names that Kafka's tool uses.
 
-use crate::client::admin::ConfigResourceType;
+use ottla_client::admin::ConfigResourceType;
 
 /// A value of `--entity-type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

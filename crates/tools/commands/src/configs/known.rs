@@ -3,8 +3,9 @@
 //! A newer cluster may know more configs, and a broker accepts configs of plugins under any name,
 //! so the cluster makes the final decision.
 
+use ottla_log::metadata::config::{self, ConfigDef, ConfigType, Definition, synonyms};
+
 use super::entity::EntityType;
-use crate::metadata::config::{self, ConfigDef, ConfigType, Definition, synonyms};
 
 /// The quotas of users and client ids, each with its description.
 pub(super) const USER_AND_CLIENT_QUOTAS: [(&str, &str); 4] = [

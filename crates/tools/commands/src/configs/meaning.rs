@@ -2,8 +2,7 @@
 //! the row on a narrow terminal.
 
 use unicode_width::UnicodeWidthStr;
-
-use crate::output::{Column, GAP, Table, TableCell, Tone, printable, text, wrapped};
+use ottla_cli::output::{Column, GAP, Table, TableCell, Tone, printable, text, wrapped};
 
 /// The smallest useful width of a column of descriptions.
 const NARROWEST: usize = 24;

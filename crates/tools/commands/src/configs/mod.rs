@@ -21,14 +21,15 @@ mod scram;
 
 use std::io::Write;
 
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::java_exception::KafkaFailure;
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, secret_text};
+
 use changes::Changes;
 use options::{Action, Request};
-
-use super::args::Options;
-use super::exit::{Exit, Failure, Usage, is_broken_pipe};
-use super::java_exception::KafkaFailure;
-use super::session::Session;
-use super::{Parser, Tool, connect, secret_text};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-configs", parser: Parser::Jopt, command: options::command, run };
 
@@ -42,7 +43,7 @@ pub(crate) fn names_of(type_: &str) -> Vec<&'static str> {
 }
 
 /// Returns the definition of a config of an entity of this type.
-pub(crate) fn definition_of(type_: &str, name: &str) -> Option<&'static crate::metadata::config::Definition> {
+pub(crate) fn definition_of(type_: &str, name: &str) -> Option<&'static ottla_log::metadata::config::Definition> {
     known::definition(entity::EntityType::parse(type_, false)?, name)
 }
 

@@ -5,12 +5,12 @@
 use std::net::{IpAddr, ToSocketAddrs};
 
 use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, file, flag, listed, value};
+use ottla_cli::connect;
+use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::session::Session;
 
 use super::entity::{DEFAULTS_FLAGS, EntityType, NAME_FLAGS, TYPES};
-use crate::args::{self, Options, connection_args, file, flag, listed, value};
-use crate::connect;
-use crate::exit::{Failure, Usage};
-use crate::session::Session;
 
 pub(crate) fn command() -> Command {
     let command = args::command("kafka-configs", "View and change configs, quotas and SCRAM credentials")

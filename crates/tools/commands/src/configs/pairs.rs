@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
-
-use crate::exit::Failure;
-use crate::secret_text::secrets;
+use ottla_cli::exit::Failure;
+use ottla_cli::secret_text::secrets;
 
 /// Parses the pairs as Kafka's tool does, which removes every bracket from a value, wherever it is.
 pub(super) fn parse_as_kafka(text: &str) -> Result<BTreeMap<String, String>, Failure> {

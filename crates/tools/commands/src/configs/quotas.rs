@@ -6,6 +6,18 @@ use std::io::Write;
 
 use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, ClientQuotaAlteration, ClientQuotaEntity, ClientQuotaFilter, ClientQuotaMatch, ScramCredentialInfo, UserScramCredentialAlteration};
+use ottla_client::{ApiError, ClientError};
+use ottla_wire::common::scram::Mechanism;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::java_exception;
+use ottla_wire::internal::java::number as java_number;
+use ottla_cli::outcome::Outcome;
+use ottla_cli::output::{Format, print_json, text};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_wire::common::{java_hash, suggest};
 
 use super::alter::{can_be_updated, completed};
 use super::changes::Changes;
@@ -14,22 +26,6 @@ use super::known::{IP_QUOTAS, USER_AND_CLIENT_QUOTAS, is_user_or_client_quota};
 use super::meaning::{Meanings, Row};
 use super::options::Request;
 use super::scram;
-use crate::args::Options;
-use crate::client::admin::{
-    Admin, ClientQuotaAlteration, ClientQuotaEntity, ClientQuotaFilter, ClientQuotaMatch, ScramCredentialInfo,
-    UserScramCredentialAlteration,
-};
-use crate::client::{ApiError, ClientError};
-use crate::common::java_hash;
-use crate::common::scram::Mechanism;
-use crate::exit::{Exit, Failure};
-use crate::java_exception;
-use crate::java_number;
-use crate::outcome::Outcome;
-use crate::output::{Format, print_json, text};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
-use crate::suggest;
 
 fn is_scram(name: &str) -> bool {
     Mechanism::from_name(name).is_some()
@@ -238,7 +234,7 @@ fn unexpected(name: &str, whose: &str, known: &[&str]) -> Failure {
     let failure = Failure::new(format!("unknown config {name}"));
     match suggest::closest(name, known.iter().copied()) {
         Some(near) => failure.advise(format!("did you mean '{near}'?")),
-        None => failure.advise(format!("{whose} {}", crate::args::listed(known.iter().copied(), "and"))),
+        None => failure.advise(format!("{whose} {}", ottla_cli::args::listed(known.iter().copied(), "and"))),
     }
 }
 

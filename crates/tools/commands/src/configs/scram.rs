@@ -3,16 +3,16 @@
 //!
 //! Invariant: a password is never printed.
 
+use ottla_cli::args::Options;
+use ottla_client::ApiError;
+use ottla_client::admin::UserScramCredentialAlteration;
+use ottla_wire::common::scram::Mechanism;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_cli::{java_exception, secret};
+
 use super::changes::Changes;
-use crate::args::Options;
-use crate::client::ApiError;
-use crate::client::admin::UserScramCredentialAlteration;
-use crate::common::scram::Mechanism;
-use crate::exit::Failure;
-use crate::java_exception;
-use crate::protocol::error_code::ErrorCode;
-use crate::secret;
-use crate::session::Session;
 
 const DEFAULT_ITERATIONS: i32 = 4096;
 const EMPTY_PASSWORD: &str = "Password must not be empty";

@@ -1,11 +1,12 @@
 //! Runs `--delete` and `--delete-offsets`.
 
-use crate::args::Options;
-use crate::client::admin::Admin;
-use crate::exit::Exit;
+use ottla_cli::args::Options;
+use ottla_client::admin::Admin;
+use ottla_cli::exit::Exit;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+
 use crate::group_tools::{Kind, delete_offsets, deletion, explain, group_ids};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Admin, servers: &str) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;

@@ -6,17 +6,18 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, ConsumerGroupDescription, GroupState};
+use ottla_cli::exit::Exit;
+use ottla_cli::java_exception;
+use ottla_cli::output::{Format, print_json};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+
 use super::rows::{self, GroupMembers, GroupOffsets, Member};
 use super::selection::Selection;
-use crate::args::Options;
-use crate::client::admin::{Admin, ConsumerGroupDescription, GroupState};
-use crate::exit::Exit;
 use crate::group_status::GroupStatus;
 use crate::group_tools::{Kind, explain, group_ids};
-use crate::java_exception;
-use crate::output::{Format, print_json};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;

@@ -6,17 +6,17 @@ use std::io::Write;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout_at};
+use ottla_cli::args::Options;
+use ottla_client::admin::Admin;
+use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
+use ottla_cli::time;
 
 use super::describe::print_offsets;
 use super::rows;
 use super::selection::{STATUS_FLAGS, Selection};
-use crate::args::Options;
-use crate::client::admin::Admin;
-use crate::exit::{Exit, Usage, is_broken_pipe};
 use crate::group_status::{GroupStatus, duration_text};
-use crate::output::Format;
-use crate::session::Session;
-use crate::time;
 
 /// The exit code if the lag cannot be determined, as in `ottla health`.
 pub(super) const UNKNOWN: Exit = Exit(3);
@@ -90,14 +90,14 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         // After a deployment, the group may not exist yet, and a broker may be restarting.
         let reason = match &sample {
             Ok(groups) => violations(groups).into_iter().next().map(|(_, reason)| reason),
-            Err(error) => Some(crate::exit::one_line(error)),
+            Err(error) => Some(ottla_cli::exit::one_line(error)),
         };
         let Some(reason) = reason else { break };
         let next = async {
             sleep_until(deadline.min(Instant::now() + POLL_INTERVAL)).await;
             timeout_at(deadline + POLL_INTERVAL, selection.sample()).await
         };
-        sample = session.with_progress(&crate::output::printable(&format!("Waiting: {reason}")), next).await.unwrap_or(sample);
+        sample = session.with_progress(&ottla_cli::output::printable(&format!("Waiting: {reason}")), next).await.unwrap_or(sample);
     }
     let groups = sample?;
     if let Err(error) = print(session, options, &groups) {

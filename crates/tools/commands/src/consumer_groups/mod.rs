@@ -18,18 +18,19 @@ mod watch;
 
 use std::io::Write;
 
+use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
+use ottla_client::admin::{Admin, GroupType, ListGroupsFilter};
+
 use lag_check::Limits;
 use options::Action;
-use serde_json::json;
-
-use super::args::Options;
-use super::exit::{Exit, Usage};
 use super::group_tools::target::Target;
 use super::group_tools::{self, Kind, TIMEOUT_MS, list};
-use super::output::{Format, print_json};
-use super::session::{Session, runtime};
-use super::{Parser, Tool, connect};
-use crate::client::admin::{Admin, GroupType, ListGroupsFilter};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-consumer-groups", parser: Parser::Jopt, command: options::command, run };
 

@@ -3,13 +3,13 @@
 //! Source: `ConsumerGroupCommandOptions`.
 
 use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, flag, optional_value, value};
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
 
 use super::selection::STATUS_FLAGS;
-use crate::args::{self, Options, connection_args, flag, optional_value, value};
-use crate::exit::Usage;
 use crate::group_tools::arguments::{at_most_one_of, check_describe, need_groups, need_servers, one_action};
 use crate::group_tools::reset_flags;
-use crate::session::Session;
 
 pub(crate) fn command() -> Command {
     let command = args::command("kafka-consumer-groups", "List, describe and delete consumer groups, and reset their offsets")

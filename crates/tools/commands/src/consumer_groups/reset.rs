@@ -7,20 +7,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, GroupState, OffsetAndMetadata};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::java_exception;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
-use crate::args::Options;
-use crate::client::admin::{Admin, GroupState, OffsetAndMetadata};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Exit, Failure, Usage};
 use crate::group_status::reset_warnings;
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, is_explained};
 use crate::group_tools::resets::{self, NewOffsets};
 use crate::group_tools::target::{Committed, Target, check_whole, committed, new_offsets};
 use crate::group_tools::{Kind, explain, group_ids, other_group, stop_members};
-use crate::java_exception;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Consumer).await?;

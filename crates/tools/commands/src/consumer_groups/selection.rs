@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 
 use anyhow::Context;
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, ConsumerGroupDescription, GroupState};
+use ottla_cli::java_exception;
+use ottla_cli::output::Format;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
-use crate::args::Options;
-use crate::client::admin::{Admin, ConsumerGroupDescription, GroupState};
 use crate::group_status::{Detail, GroupStatus, Tracker, load};
 use crate::group_tools::{Kind, chosen_ids, explain};
-use crate::java_exception;
-use crate::output::Format;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 pub(super) const STATUS_FLAGS: [&str; 4] = ["status", "max", "max-age", "wait"];
 

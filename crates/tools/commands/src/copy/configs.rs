@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use ottla_record_tools::relay::Description;
 use ottla_wire::internal::{Collect, validation_configs};
-
-use crate::client::admin::{ConfigEntry, ConfigSource};
-use crate::time;
+use ottla_client::admin::{ConfigEntry, ConfigSource};
+use ottla_cli::time;
 
 pub(crate) type Configs = BTreeMap<String, String>;
 

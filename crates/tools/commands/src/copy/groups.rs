@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_record_tools::relay::{GroupOffset, GroupOffsets, Notes, Topic, TopicSink};
 use ottla_wire::internal::Collect;
+use ottla_client::admin::{Admin, GroupType, ListGroupsFilter, OffsetAndMetadata};
+use ottla_client::internal::offsets_of_groups;
+use ottla_cli::exit::{Failure, one_line};
 
-use crate::client::admin::{Admin, GroupType, ListGroupsFilter, OffsetAndMetadata};
-use crate::client::internal::offsets_of_groups;
-use crate::exit::{Failure, one_line};
 use crate::group_tools::other_group::{Offsets, complete};
 use crate::group_tools::stop_members;
 

@@ -6,16 +6,16 @@ use anyhow::Context;
 use indicatif::HumanBytes;
 use ottla_record_tools::relay::{FileSink, Tally};
 use serde_json::{Value, json};
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, one_line};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
 
 use super::origin::Origin;
 use super::plan::Plan;
 use super::running::{LateSignals, Outcome};
 use super::{to_file, to_topic};
-use crate::args::Options;
 use crate::counts::{counted, counted_with_commas};
-use crate::exit::{Exit, one_line};
-use crate::output::{Format, print_json};
-use crate::session::Session;
 
 /// The copy of one topic, which is planned and has changed nothing yet.
 pub(super) struct Job {

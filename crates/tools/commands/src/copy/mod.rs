@@ -27,10 +27,10 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use ottla_record_tools::relay::Period;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::session::{Session, runtime};
 
-use crate::args::Options;
-use crate::exit::{Exit, Failure};
-use crate::session::{Session, runtime};
 use groups::SourceGroups;
 use jobs::{Destination, Job};
 use options::Route;

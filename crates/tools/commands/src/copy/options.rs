@@ -5,13 +5,14 @@ use std::path::PathBuf;
 
 use clap::{Arg, Command, ValueHint};
 use ottla_record_tools::relay::Period;
+use ottla_cli::args::{self, Options, connection_args, file, flag, value};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_name;
+use ottla_cli::exit::Usage;
+use ottla_cli::time;
 
 use super::selection::Selection;
-use crate::args::{self, Options, connection_args, file, flag, value};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_name;
-use crate::exit::Usage;
-use crate::{time, units};
+use crate::units;
 
 pub(crate) fn command() -> Command {
     let command = args::command("copy", "Copy a topic to another topic, cluster or file, or a group's offsets")

@@ -6,19 +6,19 @@ use std::path::Path;
 use ottla_record_tools::relay::archive::Archive;
 use ottla_record_tools::relay::{Description, Extent, Period, Source, Topic, gap};
 use serde_json::{Value, json};
+use ottla_cli::args::Options;
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_wire::common::topic_name;
+use ottla_cli::exit::{Failure, one_line};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
 use super::configs;
 use super::groups::SourceGroups;
 use super::plan::Plan;
 use super::sides::Side;
-use crate::args::Options;
-use crate::client::admin::{IsolationLevel, OffsetSpec};
-use crate::common::topic_name;
 use crate::counts::{counted, counted_with_commas};
-use crate::exit::{Failure, one_line};
 use crate::group_tools::partitions::no_such_topic;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 pub(super) struct Origin {
     pub(super) description: Description,

@@ -6,14 +6,14 @@ use std::ops::Range;
 use indicatif::{HumanBytes, HumanCount};
 use ottla_record_tools::relay::{GroupOffsets, Period, Tally};
 use serde_json::{Value, json};
+use ottla_cli::args::listed;
+use ottla_cli::output::{Format, Tone, paint, printable, wrapped};
+use ottla_cli::session::Session;
+use ottla_cli::time::utc_text;
 
 use super::configs::Configs;
 use super::groups::Skipped;
-use crate::args::listed;
 use crate::counts::{counted, counted_with_commas};
-use crate::output::{Format, Tone, paint, printable, wrapped};
-use crate::session::Session;
-use crate::time::utc_text;
 
 /// The most groups that the plan names for people.
 const NAMED_GROUPS: usize = 10;

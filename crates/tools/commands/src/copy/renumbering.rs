@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use ottla_record_tools::relay::TopicSink;
+use ottla_cli::args::listed;
+use ottla_client::internal::lag::{LogOffsets, NextRecord, Position, Scanner};
 
 use super::origin::Origin;
-use crate::args::listed;
-use crate::client::internal::lag::{LogOffsets, NextRecord, Position, Scanner};
 use crate::group_status::GroupStatus;
 
 const NAMED_GROUPS: usize = 5;

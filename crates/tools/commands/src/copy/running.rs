@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
 use ottla_record_tools::relay::{Patience, Sink, Source, Tally, pump};
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
 
 use super::plan::Plan;
-use crate::exit::Exit;
-use crate::session::Session;
-use crate::signals::Signals;
 
 /// How long the current round may still take after a signal. If it ends, no record is in doubt.
 pub(super) const LAST_ROUND: Duration = Duration::from_secs(1);

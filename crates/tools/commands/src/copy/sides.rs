@@ -7,15 +7,15 @@ use anyhow::Context;
 use ottla_cli::lost_brokers::Printing;
 use ottla_cli::profile;
 use ottla_record_tools::relay::{Description, Topic};
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, ConfigEntry, ConfigResource};
+use ottla_client::{ClientConfig, ClientError, ClientKind};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::Usage;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
 use super::options::OTHER_CLUSTER;
-use crate::args::Options;
-use crate::client::admin::{Admin, ConfigEntry, ConfigResource};
-use crate::client::{ClientConfig, ClientError, ClientKind};
-use crate::connect::{self, ConnectError};
-use crate::exit::Usage;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 #[derive(Clone)]
 pub(super) struct Side {

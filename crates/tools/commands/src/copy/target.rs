@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context;
 use ottla_record_tools::relay::{Description, Notes, Patience, Topic, TopicSink};
 use ottla_wire::internal::Collect;
+use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, CreatedTopic, NewTopic};
+use ottla_client::{ApiError, ClientError};
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_wire::protocol::messages::{DescribeConfigsRequest, InitProducerIdRequest};
 
 use super::configs::{self, Configs};
 use super::sides::Side;
-use crate::client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, CreatedTopic, NewTopic};
-use crate::client::{ApiError, ClientError};
-use crate::exit::Failure;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use crate::protocol::messages::{DescribeConfigsRequest, InitProducerIdRequest};
 
 /// A topic that does not exist yet, and that the cluster has agreed to.
 pub(super) struct Draft {

@@ -5,13 +5,13 @@ use std::path::Path;
 use anyhow::Context;
 use ottla_record_tools::relay::{Extent, FileSink, Patience, Sink};
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::session::Session;
 
 use super::origin::Origin;
 use super::plan::Plan;
 use super::running::{self, LateSignals, Outcome};
-use crate::args::Options;
-use crate::exit::{Exit, Failure};
-use crate::session::Session;
 
 pub(super) fn prepare(options: &Options, origin: &Origin, path: &Path) -> anyhow::Result<(Plan, FileSink)> {
     let sink = FileSink::open(path, &origin.description, options.has("overwrite"))?;

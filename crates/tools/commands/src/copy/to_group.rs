@@ -3,15 +3,15 @@
 use std::io::Write;
 
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, or_missing, print_json, printable, text};
+use ottla_cli::session::Session;
 
 use super::groups;
 use super::sides::Side;
-use crate::args::Options;
 use crate::counts::counted;
-use crate::exit::{Exit, Failure};
 use crate::group_tools::other_group::{self, all_offsets};
-use crate::output::{Cut, Format, Table, TableCell, number, or_missing, print_json, printable, text};
-use crate::session::Session;
 
 pub(super) async fn copy(
     session: &mut Session,

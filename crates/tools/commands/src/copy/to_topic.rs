@@ -6,6 +6,11 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use ottla_record_tools::relay::{Description, Journal, Notes, Patience, Sink, Topic, TopicSink, Writing};
 use serde_json::json;
+use ottla_cli::args::{Options, listed};
+use ottla_client::admin::IsolationLevel;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::session::Session;
 
 use super::configs::{self, Configs, TIMESTAMP_TYPE};
 use super::groups;
@@ -15,12 +20,7 @@ use super::renumbering;
 use super::running::{self, LateSignals, Outcome};
 use super::sides::Side;
 use super::target::{self, Draft};
-use crate::args::{Options, listed};
-use crate::client::admin::IsolationLevel;
-use crate::common::clock::{Clock, SystemClock};
 use crate::counts::counted;
-use crate::exit::{Exit, Failure};
-use crate::session::Session;
 
 enum State {
     Missing(Draft),

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::select::{self, Candidate};
+use ottla_cli::session::Session;
 
 use super::request::{Before, END, Request};
-use crate::client::ClientError;
-use crate::client::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Exit, Failure};
-use crate::protocol::error_code::ErrorCode;
-use crate::select::{self, Candidate};
-use crate::session::Session;
 
 /// The part of the plan for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::args::{Options, listed};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Failure, Usage};
+use ottla_cli::args::{Options, listed};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::time;
+
 use crate::json_file::{self, Node};
-use crate::session::Session;
-use crate::time;
 use crate::topic_partitions::Partitions;
 
 /// The offset that means the end of a partition.

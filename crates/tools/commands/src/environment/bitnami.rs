@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Error, bail};
+use ottla_log::metadata::config::container::{ACCOUNTS, Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
+use ottla_log::metadata::config::variables::{self, CLUSTER_ID};
+use ottla_cli::session::Session;
 
 use super::Properties;
 use super::names::Listener;
-use crate::metadata::config::container::{ACCOUNTS, Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
-use crate::metadata::config::variables::{self, CLUSTER_ID};
-use crate::session::Session;
 
 const CONFIG_DIR: &str = "KAFKA_MOUNTED_CONF_DIR";
 const CLIENT_AUTH: &str = "KAFKA_TLS_CLIENT_AUTH";

@@ -1,11 +1,11 @@
 //! Tells from what the user has set whether a container is one of several.
 
 use anyhow::bail;
+use ottla_log::metadata::config;
+use ottla_log::metadata::config::container::{INITIAL_CONTROLLERS, Variables, brokers_asked_for};
+use ottla_cli::session::Session;
 
 use super::Properties;
-use crate::metadata::config;
-use crate::metadata::config::container::{INITIAL_CONTROLLERS, Variables, brokers_asked_for};
-use crate::session::Session;
 
 /// Returns whether this config is a number of replicas, which needs as many brokers.
 fn counts_replicas(name: &str) -> bool {

@@ -21,13 +21,12 @@ use std::path::Path;
 use anyhow::{Context, Error, bail};
 use clap::{Arg, Command, ValueHint};
 use ottla_wire::internal::Collect;
-
-use super::connect;
-use super::exit::Exit;
-use super::session::Session;
-use crate::common::{config_providers, properties};
-use crate::metadata::config::container::Variables;
-use crate::metadata::config::variables;
+use ottla_cli::connect;
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
+use ottla_wire::common::{config_providers, properties};
+use ottla_log::metadata::config::container::Variables;
+use ottla_log::metadata::config::variables;
 
 type Properties = BTreeMap<String, String>;
 
@@ -55,7 +54,7 @@ pub(super) fn command() -> Command {
 
 /// Runs `ottla environment DEFAULTS FILE`.
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
-    let Some(words) = super::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(words) = ottla_cli::help::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let (defaults, file) = (words[0].to_string_lossy().into_owned(), words[1].to_string_lossy().into_owned());
     let environment = session.variables().clone();
     let variables = Variables(&environment);

@@ -3,9 +3,9 @@
 //! if it were for a listener called `sasl`.
 
 use anyhow::Context;
+use ottla_log::metadata::config::variables;
 
 use super::Properties;
-use crate::metadata::config::variables;
 
 /// A listener of this node, or one of the controllers to which it connects.
 pub(super) struct Listener {

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use ottla_log::storage::meta_properties::META_PROPERTIES;
+use ottla_log::metadata::config::directory_names;
+use ottla_cli::session::Session;
 
 use super::Properties;
-use crate::metadata::config::directory_names;
-use crate::session::Session;
 
 /// Where volumes are mounted for other images, each with the directory for the data. The last one
 /// that is mounted counts.

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::{Arg, Command, ValueHint};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::session::Session;
 
 use super::man;
 use crate::OwnCommand;
-use crate::exit::{Exit, Failure, Usage};
-use crate::session::Session;
 
 pub(crate) fn command() -> Command {
     let help = "Install into DIR/man1 [default: ../share/man, relative to the directory of this program]";
@@ -22,7 +22,7 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(session: &mut Session, words: &[OsString], own: &[OwnCommand]) -> anyhow::Result<Exit> {
-    let Some(words) = crate::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
+    let Some(words) = ottla_cli::help::operands(session, command(), words)? else { return Ok(Exit::SUCCESS) };
     let root = match words.first() {
         Some(dir) if dir.is_empty() => return Err(Usage::new("DIR is empty; is a variable unset?").into()),
         Some(dir) => PathBuf::from(dir),

@@ -2,10 +2,11 @@
 
 use clap::Command;
 use clap_mangen::Man;
-use ottla_cli::help::Page;
+use ottla_cli::examples;
+use ottla_cli::help::{Page, KAFKA_VERSION};
 
 use crate::short::SHORT_COMMANDS;
-use crate::{KAFKA_VERSION, OwnCommand, TOOLS, examples};
+use crate::{OwnCommand, TOOLS};
 
 /// Each environment variable, the flags of the commands that read it, and its meaning.
 const ENVIRONMENT: &[(&str, &[&str], &str)] = &[

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 
 use bytes::Buf;
 use ottla_wire::internal::java::hash::hash_code;
+use ottla_client::ConsumerRecord;
+use ottla_client::admin::{Admin, IsolationLevel};
+use ottla_client::internal::lag::Scanner;
+use ottla_wire::common::topic_name::CONSUMER_OFFSETS;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::commits::{Commits, REGULAR_COMMITS};
 use super::group::GroupStatus;
 use super::load;
-use crate::client::ConsumerRecord;
-use crate::client::admin::{Admin, IsolationLevel};
-use crate::client::internal::lag::Scanner;
-use crate::common::topic_name::CONSUMER_OFFSETS;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
 
 /// The number of records that are read from each partition, which is about a megabyte.
 const TAIL_RECORDS: i64 = 10_000;

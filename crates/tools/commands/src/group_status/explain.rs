@@ -2,12 +2,12 @@
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use ottla_client::internal::lag::{NextRecord, Position};
+use ottla_cli::output::{Tone, or_missing};
 
 use super::group::{GroupStatus, PartitionStatus};
 use super::status::Status;
-use crate::client::internal::lag::{NextRecord, Position};
 use crate::counts::{counted, counted_with_commas};
-use crate::output::{Tone, or_missing};
 
 /// A fact about a group that its figures do not show.
 #[derive(Clone, Debug, Serialize)]

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_client::admin::{ConsumerGroupDescription, GroupState, GroupType};
+use ottla_client::internal::lag::Position;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::commits::Commits;
 use super::trend::{Rates, Trend};
-use crate::client::admin::{ConsumerGroupDescription, GroupState, GroupType};
-use crate::client::internal::lag::Position;
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_partition::TopicPartition;
 use crate::group_tools::lag::Lag;
 
 #[derive(Clone, Debug, Default)]

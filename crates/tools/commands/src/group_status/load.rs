@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec, Results};
+use ottla_client::internal::lag::{LogOffsets, Position};
+use ottla_client::internal::offsets_of_groups;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::group::{GroupStatus, Member, PartitionStatus};
-use crate::client::ClientError;
-use crate::client::admin::{Admin, GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec, Results};
-use crate::client::internal::lag::{LogOffsets, Position};
-use crate::client::internal::offsets_of_groups;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
 use crate::streams_groups::offsets::assigned_to;
 
 /// The offsets of each topic's partitions, by their numbers.

@@ -26,7 +26,7 @@ pub use trend::Rates;
 pub(crate) use update::{Detail, Tracker};
 pub use update::{Lookups, update};
 
-use crate::client::admin::{Admin, ConsumerGroupDescription};
+use ottla_client::admin::{Admin, ConsumerGroupDescription};
 
 /// Returns the groups of every type that read one of these topics, with their status in them.
 pub(crate) async fn of_topics(admin: &Admin, topics: &[String]) -> anyhow::Result<Vec<GroupStatus>> {

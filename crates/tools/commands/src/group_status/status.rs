@@ -1,10 +1,11 @@
 //! The rules that decide a group's status.
 
+use ottla_client::admin::GroupType;
+use ottla_client::internal::lag::NextRecord;
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::commits::MIN_TIMEOUT_MS;
 use super::group::{GroupStatus, PartitionStatus};
-use crate::client::admin::GroupType;
-use crate::client::internal::lag::NextRecord;
-use crate::common::topic_partition::TopicPartition;
 
 /// Readers of a transactional topic wait for short transactions all the time.
 const BLOCKED_AFTER_MS: i64 = 10_000;

@@ -1,9 +1,10 @@
 //! The rules of the status and the trend, on samples with a simulated clock.
 
+use ottla_client::admin::{GroupState, GroupType};
+use ottla_client::internal::lag::{LogOffsets, NextRecord, Position, UnreadRecord};
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::{GroupStatus, Member, PartitionStatus, Status, duration_text};
-use crate::client::admin::{GroupState, GroupType};
-use crate::client::internal::lag::{LogOffsets, NextRecord, Position, UnreadRecord};
-use crate::common::topic_partition::TopicPartition;
 
 /// Returns a group without members that has these committed offsets and ends in the topic `t`.
 pub(crate) fn group(name: &str, partitions: &[(Option<i64>, i64)]) -> GroupStatus {

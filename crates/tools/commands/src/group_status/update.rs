@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use ottla_wire::internal::Collect;
 use tokio::time::timeout;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupType, ListTransactionsFilter};
+use ottla_client::internal::lag::{NextRecord, Position, Scanner};
+use ottla_wire::common::clock::{Clock, SystemClock};
 
 use super::commit_log;
 use super::commits::MIN_TIMEOUT_MS;
 use super::group::{GroupStatus, OpenTransaction, Wait};
 use super::load::{self, Logs};
 use super::trend::Sample;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, GroupType, ListTransactionsFilter};
-use crate::client::internal::lag::{NextRecord, Position, Scanner};
-use crate::common::clock::{Clock, SystemClock};
 
 /// Samples that are further apart than this say nothing about the time between them.
 const MAX_SAMPLE_DISTANCE_MS: i64 = 2 * MIN_TIMEOUT_MS;

@@ -1,9 +1,9 @@
 //! The arguments that the tools for groups have in common.
 
-use crate::args::Options;
-use crate::connect;
-use crate::exit::Usage;
-use crate::session::Session;
+use ottla_cli::args::Options;
+use ottla_cli::connect;
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
 
 /// Returns an error if nothing says which cluster to connect to.
 pub(crate) fn need_servers(session: &Session, options: &Options) -> Result<(), Usage> {

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-
-use crate::common::topic_partition::TopicPartition;
-use crate::output::MISSING;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::output::MISSING;
 
 /// Serializes the partitions as an object with the partition numbers of each topic.
 pub(crate) fn as_names<S: serde::Serializer>(partitions: &[TopicPartition], serializer: S) -> Result<S::Ok, S::Error> {

@@ -1,13 +1,14 @@
 //! Connects the tools for groups, and says what Kafka's tools print if they find no broker.
 
+use ottla_cli::args::Options;
+use ottla_client::ClientConfig;
+use ottla_client::admin::Admin;
+use ottla_cli::connect;
+use ottla_cli::java_exception::{self, KafkaFailure};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+
 use super::{Kind, NotDeleted};
-use crate::args::Options;
-use crate::client::ClientConfig;
-use crate::client::admin::Admin;
-use crate::connect;
-use crate::java_exception::{self, KafkaFailure};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 const NO_BROKERS: &str =
     "java.util.concurrent.ExecutionException: org.apache.kafka.common.KafkaException: Failed to find brokers to send ListGroups";

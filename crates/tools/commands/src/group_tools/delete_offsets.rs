@@ -7,19 +7,19 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use serde_json::{Value, json};
+use ottla_cli::args::Options;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, Results};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::java_exception::{exception, thrown};
+use ottla_cli::output::{Cut, Format, MISSING, Table, TableCell, Tone, number, pad, print_json, text, widest};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
 use super::partitions::look_up;
 use super::target::committed;
 use super::{Kind, explain};
-use crate::args::Options;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, Results};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Exit, Failure};
-use crate::java_exception::{exception, thrown};
-use crate::output::{Cut, Format, MISSING, Table, TableCell, Tone, number, pad, print_json, text, widest};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 /// The result for each partition. Partition -1 stands for a whole topic that does not exist.
 type Outcomes = Results<TopicPartition, ()>;

@@ -8,16 +8,16 @@ use std::io::Write;
 
 use ottla_wire::internal::Collect;
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupState};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::java_exception::{exception, thrown};
+use ottla_cli::output::{Format, print_json};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
 use super::{Kind, explain, stop_members};
-use crate::args::Options;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, GroupState};
-use crate::exit::{Exit, Failure};
-use crate::java_exception::{exception, thrown};
-use crate::output::{Format, print_json};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 /// Formats groups for a sentence: `'a', 'b'`.
 pub(crate) fn quoted<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {

@@ -1,8 +1,7 @@
 //! Sums up the lag over all partitions of a group, and formats the line above the group's table.
 
 use unicode_width::UnicodeWidthStr;
-
-use crate::output::{Tone, or_missing, paint, pieces, printable};
+use ottla_cli::output::{Tone, or_missing, paint, pieces, printable};
 
 /// A sum of lags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,14 +3,14 @@
 use std::io::Write;
 
 use serde::Serialize;
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, GroupState, GroupType, ListGroupsFilter};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::java_exception;
+use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, pad, print_json, text, widest};
+use ottla_cli::session::Session;
 
 use super::Kind;
-use crate::args::Options;
-use crate::client::admin::{Admin, GroupState, GroupType, ListGroupsFilter};
-use crate::exit::{Exit, Failure};
-use crate::java_exception;
-use crate::output::{Cut, Format, Table, TableCell, Tone, pad, print_json, text, widest};
-use crate::session::Session;
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]

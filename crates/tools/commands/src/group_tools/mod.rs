@@ -19,15 +19,15 @@ pub(crate) mod target;
 
 use std::io::Write;
 
-use crate::args::Options;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, GroupState, GroupType, ListGroupsFilter, Results};
-use crate::connect::ConnectError;
-use crate::exit::{Exit, Failure, Usage, is_broken_pipe};
-
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
-use crate::{java_exception, suggest};
+use ottla_cli::args::Options;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupState, GroupType, ListGroupsFilter, Results};
+use ottla_cli::connect::ConnectError;
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_cli::java_exception;
+use ottla_wire::common::suggest;
 
 /// The time limit of a call if `--timeout` is not given.
 pub(crate) const TIMEOUT_MS: u64 = 30_000;

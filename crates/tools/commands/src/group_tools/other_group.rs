@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use ottla_cli::args::Options;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, OffsetAndMetadata, Results};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
 use super::partitions::named_partitions;
 use super::{Kind, explain};
-use crate::args::Options;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, OffsetAndMetadata, Results};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Failure;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 

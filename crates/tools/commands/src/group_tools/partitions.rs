@@ -5,16 +5,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_client::admin::Admin;
+use ottla_client::{ApiError, ClientError};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_cli::java_exception;
+use ottla_wire::common::suggest;
 
-use crate::args::Options;
-use crate::client::admin::Admin;
-use crate::client::{ApiError, ClientError};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Failure;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 use crate::topic_partitions::topic_partitions;
-use crate::{java_exception, suggest};
 
 /// Returns the partitions of these topics, and the errors of the topics that cannot be described. A
 /// topic may be given with its partitions, as in `topic:0,1,2`.

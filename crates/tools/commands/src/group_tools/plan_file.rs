@@ -9,10 +9,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::text;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Failure, excerpt};
+
 use super::resets::NewOffsets;
-use crate::common::text;
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Failure, excerpt};
 
 /// The new offsets of each group.
 pub(crate) type Plan = BTreeMap<String, NewOffsets>;
@@ -47,7 +48,7 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
         let Some(mut fields) = fields(line, separator) else { return Err(malformed("a quote is not closed".to_owned())) };
         let cells = fields.len();
         while fields.pop_if(|field| field.is_empty()).is_some() {}
-        let fields: Vec<String> = fields.iter().map(|field| crate::common::inert::name_in_cell(field)).collect();
+        let fields: Vec<String> = fields.iter().map(|field| ottla_wire::common::inert::name_in_cell(field)).collect();
         if fields.is_empty() {
             continue;
         }

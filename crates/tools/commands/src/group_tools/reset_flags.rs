@@ -1,8 +1,7 @@
 //! The flags that choose the new offsets of a reset. [`super::target`] reads them.
 
 use clap::Arg;
-
-use crate::args::{file, flag, value};
+use ottla_cli::args::{file, flag, value};
 
 /// Defines `--export` and all flags that choose the new offsets.
 pub(crate) fn all() -> [Arg; 9] {

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_wire::common::inert::shell_word;
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, or_missing, print_json, text};
+use ottla_cli::session::Session;
 
 use super::resets::{self, NewOffsets};
 use super::target::Committed;
-use crate::args::Options;
-use crate::common::inert::shell_word;
 use crate::counts::{counted, counted_with_commas};
-use crate::output::{Cut, Format, Table, TableCell, number, or_missing, print_json, text};
-use crate::session::Session;
 
 /// The flags that the undo command repeats.
 const CONNECTION_FLAGS: [&str; 5] = ["bootstrap-server", "command-config", "command-property", "connect-to", "profile"];

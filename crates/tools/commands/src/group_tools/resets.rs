@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use serde::Serialize;
-
-use crate::common::inert;
-use crate::common::topic_partition::TopicPartition;
-use crate::output::{Cut, Table, TableCell, number, pad, text, widest};
+use ottla_wire::common::inert;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::output::{Cut, Table, TableCell, number, pad, text, widest};
 
 /// The new offsets of one group, by partition.
 pub(crate) type NewOffsets = BTreeMap<TopicPartition, i64>;

@@ -6,19 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_client::ApiError;
+use ottla_client::admin::{Admin, IsolationLevel, ListGroupsFilter, ListedOffset, OffsetAndMetadata, OffsetSpec};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_cli::{java_exception, time};
+use ottla_wire::common::suggest;
 
 use super::partitions::check_partitions;
 use super::plan_file::{self, Plan};
 use super::resets::NewOffsets;
-use crate::args::Options;
-use crate::client::ApiError;
-use crate::client::admin::{Admin, IsolationLevel, ListGroupsFilter, ListedOffset, OffsetAndMetadata, OffsetSpec};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Exit, Failure, Usage};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
-use crate::{java_exception, suggest, time};
 
 /// The committed offsets of a group.
 pub(crate) type Committed = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;

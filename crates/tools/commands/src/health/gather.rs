@@ -18,24 +18,21 @@ use ottla_wire::internal::service_report::{self, ServiceReport};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+use ottla_client::conn::{AuthenticationError, Connection, ConnectionOptions, Credentials, RequestError};
+use ottla_client::{ClientConfig, ClientError, Cluster};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse};
 
 use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unreachable};
 use super::request::{BATCH, LACKS_RIGHT, UNUSED_NAME, accepted, ask, topic_configs};
 use super::{hanging, uploads};
-use crate::client::conn::{AuthenticationError, Connection, ConnectionOptions, Credentials, RequestError};
-use crate::client::{ClientConfig, ClientError, Cluster};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_name::CLUSTER_METADATA;
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Failure;
 use crate::moves::balancer_status;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::{
-    DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest, MetadataRequest,
-    MetadataResponse,
-};
 
 const CLIENT_ID: &str = "ottla-health";
 const DESCRIBE_CLUSTER: &str = "Describe on the cluster";

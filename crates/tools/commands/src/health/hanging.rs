@@ -7,17 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
+use ottla_client::admin::IsolationLevel;
+use ottla_client::conn::Connection;
+use ottla_wire::common::topic_name::TRANSACTION_STATE;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_producers_request::TopicRequest;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListOffsetsRequest, ListTransactionsRequest};
 
 use super::facts::{Broker, Facts, Gap, Known};
 use super::request::{BATCH, UNUSED_NAME, accepted, ask};
-use crate::client::admin::IsolationLevel;
-use crate::client::conn::Connection;
-use crate::common::topic_name::TRANSACTION_STATE;
-use crate::common::topic_partition::{TopicPartition, by_topic};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_producers_request::TopicRequest;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListOffsetsRequest, ListTransactionsRequest};
 
 /// The default of `transaction.max.timeout.ms`. A producer may still end a younger transaction.
 pub(crate) const OLD_AFTER_MS: i64 = 15 * 60_000;

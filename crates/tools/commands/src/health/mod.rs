@@ -26,13 +26,12 @@ use std::time::Duration;
 
 use clap::Command;
 use tokio::time::{Instant, sleep, sleep_until};
-
-use crate::args::{self, Options, connection_args, flag, optional_value, value};
-use crate::client::ClientConfig;
-use crate::exit::{Exit, Usage, is_broken_pipe};
-use crate::output::{Format, print_json};
-use crate::session::{Session, runtime};
-use crate::{connect, time};
+use ottla_cli::args::{self, Options, connection_args, flag, optional_value, value};
+use ottla_client::ClientConfig;
+use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::{connect, time};
 pub(crate) use hanging::OLD_AFTER_MS;
 use report::{Report, Status};
 pub(crate) use request::LACKS_RIGHT;

@@ -3,10 +3,10 @@
 use std::fmt::{self, Display};
 
 use serde_json::{Value, json};
+use ottla_cli::exit::excerpt;
 
 use super::facts::Gap;
 use crate::counts::counted;
-use crate::exit::excerpt;
 
 /// How many items of a finding the JSON names.
 const KEPT_ITEMS: usize = 100;

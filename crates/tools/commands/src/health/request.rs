@@ -2,14 +2,14 @@
 //! checked. The admin client would retry until its time is over, and so hide what is wrong.
 
 use ottla_wire::internal::Collect;
+use ottla_client::conn::Connection;
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::DescribeConfigsRequest;
+use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_wire::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
 use super::facts::{Gap, Known};
-use crate::client::conn::Connection;
-use crate::protocol::codec::Request;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::DescribeConfigsRequest;
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
 /// The largest number of topics or partitions in one request, so that a node of any size can answer
 /// in time.

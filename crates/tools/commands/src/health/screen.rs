@@ -1,7 +1,8 @@
 //! Lays a report out as text that fits on one screen, however much is wrong.
 
+use ottla_cli::output::{Cut, Tone, cut, paint, printable, wrapped};
+
 use super::report::{Check, Report, Status};
-use crate::output::{Cut, Tone, cut, paint, printable, wrapped};
 
 /// A screen has 24 lines, and the last one is for the prompt.
 const MAX_LINES: usize = 23;

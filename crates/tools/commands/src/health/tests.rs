@@ -1,14 +1,14 @@
 use std::collections::BTreeMap;
 
 use ottla_security::tls::CertificateInfo;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsTopic};
+use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
+use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 
 use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unreachable, Upload};
 use super::report::{Report, Status};
 use super::{can_stop, judge, screen};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsTopic};
-use crate::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
-use crate::protocol::messages::metadata_response::MetadataResponsePartition;
 
 const NOW_MS: i64 = 1_800_000_000_000;
 const DAY_MS: i64 = 86_400_000;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use tokio::task::JoinSet;
+use ottla_client::conn::Connection;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::messages::ListOffsetsRequest;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use super::facts::{Facts, Gap, Known, Upload};
 use super::request::{BATCH, accepted, ask, topic_configs};
-use crate::client::conn::Connection;
-use crate::common::topic_partition::{TopicPartition, by_topic};
-use crate::protocol::messages::ListOffsetsRequest;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 /// ListOffsets' timestamps for the local start, the highest remote offset, and the end.
 const PLACES: [i64; 3] = [-4, -5, -1];

@@ -3,12 +3,11 @@
 use std::io::Write;
 
 use serde::Serialize;
-
-use crate::client::admin::{Admin, QuorumInfo, QuorumReplica};
-use crate::common::clock::{Clock, SystemClock};
-use crate::exit::{Exit, Failure};
-use crate::output::{Format, Table, TableCell, Tone, number, print_json, tabbed, text};
-use crate::session::Session;
+use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, Table, TableCell, Tone, number, print_json, tabbed, text};
+use ottla_cli::session::Session;
 
 /// The role of a replica in the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -241,9 +240,9 @@ pub(super) async fn status(session: &mut Session, admin: &Admin) -> anyhow::Resu
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::admin::QuorumListener;
+    use ottla_wire::common::uuid::Uuid;
     use super::*;
-    use crate::client::admin::QuorumListener;
-    use crate::common::uuid::Uuid;
 
     fn replica(replica_id: i32, log_end_offset: i64, caught_up: Option<i64>) -> QuorumReplica {
         QuorumReplica {

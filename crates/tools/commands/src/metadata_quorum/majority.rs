@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use crate::client::admin::{Admin, QuorumInfo, QuorumReplica};
-use crate::exit::Failure;
-use crate::session::Session;
+use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
 
 /// A leader holds a fetch for up to 500 ms, and may note it again when it answers. Only a fetch that
 /// is noted later than this after the first description proves that its sender still runs.
@@ -70,8 +70,8 @@ fn silent_voters(quorum: &QuorumInfo, voters: &[&QuorumReplica], since_ms: i64) 
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::uuid::Uuid;
     use super::*;
-    use crate::common::uuid::Uuid;
 
     #[test]
     fn only_a_new_fetch_from_the_voters_own_directory_counts() {

@@ -12,11 +12,11 @@ mod voters;
 use std::path::Path;
 
 use clap::Command;
-
-use super::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, value};
-use super::exit::{Exit, Failure, Usage};
-use super::session::Session;
-use super::{Parser, Tool, connect};
+use ottla_cli::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, value};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
 
 pub(super) const TOOL: Tool = Tool { name: "kafka-metadata-quorum", parser: Parser::Argparse4j, command, run };
 

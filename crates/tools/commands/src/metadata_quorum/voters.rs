@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, QuorumInfo, QuorumListener, QuorumReplica};
+use ottla_wire::common::config_providers;
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
 
 use super::majority;
-use crate::args::Options;
-use crate::client::admin::{Admin, QuorumInfo, QuorumListener, QuorumReplica};
-use crate::common::config_providers;
-use crate::common::uuid::Uuid;
-use crate::connect::{self, ConnectError};
-use crate::exit::{Exit, Failure, Usage};
 use crate::feature_levels::require_controller_unregistration;
-use crate::output::{Format, print_json};
-use crate::session::Session;
 use crate::storage::{Meta, listener};
 use crate::topics::kafkas_uuid_error;
 

@@ -5,11 +5,12 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use ottla_wire::common::inert;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_cli::output::printable;
+
 use super::glob::{self, Found};
 use super::tree::{Node, Tree};
-use crate::common::inert;
-use crate::metadata::image::MetadataImage;
-use crate::output::printable;
 
 /// A command: its name, its purpose, the words after it, and whether it exists only in the
 /// interactive shell.

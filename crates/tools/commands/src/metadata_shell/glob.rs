@@ -2,8 +2,9 @@
 //!
 //! Source: `GlobVisitor`, `GlobComponent`, `CommandUtils`.
 
+use ottla_wire::common::pattern::Pattern;
+
 use super::tree::{Node, Tree};
-use crate::common::pattern::Pattern;
 
 /// A node and its path.
 #[derive(Clone, Debug)]

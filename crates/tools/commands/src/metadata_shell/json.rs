@@ -2,10 +2,10 @@
 //! paths.
 
 use serde_json::{Map, Value, json};
+use ottla_cli::exit::{Failure, Usage};
 
 use super::glob::{self, Found};
 use super::tree::{Node, Tree};
-use crate::exit::{Failure, Usage};
 
 /// Returns the result of one command. A mistake is an error, and never a part of the result.
 pub(super) fn result(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<Value>> {

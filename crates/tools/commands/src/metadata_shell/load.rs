@@ -7,14 +7,13 @@ use bytes::Bytes;
 use ottla_log::storage::fs;
 use ottla_log::storage::inspect::LogFile;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
-
-use crate::exit::Failure;
-use crate::metadata::image::{MetadataImage, Provenance};
-use crate::metadata::loader::{CommittedBatch, MetadataLoader};
-use crate::metadata::record::MetadataRecord;
-use crate::protocol::batch::BatchView;
-use crate::raft::snapshot::{Snapshot, SnapshotId};
-use crate::session::Session;
+use ottla_cli::exit::Failure;
+use ottla_log::metadata::image::{MetadataImage, Provenance};
+use ottla_log::metadata::loader::{CommittedBatch, MetadataLoader};
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_wire::protocol::batch::BatchView;
+use ottla_log::raft::snapshot::{Snapshot, SnapshotId};
+use ottla_cli::session::Session;
 
 /// Returns the metadata in a file or a directory.
 pub(super) fn image(session: &mut Session, path: &Path) -> anyhow::Result<Arc<MetadataImage>> {

@@ -15,14 +15,13 @@ mod tree;
 use std::path::Path;
 
 use clap::{Arg, Command};
+use ottla_cli::args::{self, Options, value};
+use ottla_cli::exit::Exit;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
 
 use commands::Shell;
-
-use super::args::{self, Options, value};
-use super::exit::Exit;
-use super::output::{Format, print_json};
-use super::session::Session;
-use super::{Parser, Tool};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-metadata-shell", parser: Parser::Argparse4jOrFail, command, run };
 

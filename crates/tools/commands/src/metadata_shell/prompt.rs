@@ -10,10 +10,10 @@ use rustyline::hint::Hinter;
 use rustyline::history::MemHistory;
 use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Editor, Helper};
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
 
 use super::commands::{self, Shell, Surroundings};
-use crate::exit::Exit;
-use crate::session::Session;
 
 const PROMPT: &str = ">> ";
 

@@ -6,13 +6,10 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use crate::common::uuid::Uuid;
-use crate::java_number;
-use crate::metadata::features::MetadataVersion;
-use crate::metadata::image::{
-    AccessControlEntry, BrokerRegistration, ClientQuotaEntity, ConfigResource, ControllerRegistration, DelegationToken, Endpoint,
-    LeaderRecoveryState, MetadataImage, PartitionRegistration, Provenance, ScramCredential, TopicImage,
-};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::java::number as java_number;
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::{AccessControlEntry, BrokerRegistration, ClientQuotaEntity, ConfigResource, ControllerRegistration, DelegationToken, Endpoint, LeaderRecoveryState, MetadataImage, PartitionRegistration, Provenance, ScramCredential, TopicImage};
 
 const FINALIZED: &str = "finalized_";
 const MECHANISMS: [(&str, i8); 2] = [("SCRAM-SHA-256", 1), ("SCRAM-SHA-512", 2)];
@@ -116,7 +113,7 @@ impl Tree {
             (Node::Root, "image") => Some(Node::Image),
             (Node::Root, "local") => Some(Node::Local),
             (Node::Local, "commitId") => file(&crate::KAFKA_COMMIT),
-            (Node::Local, "version") => file(&crate::KAFKA_VERSION),
+            (Node::Local, "version") => file(&ottla_cli::help::KAFKA_VERSION),
             (Node::Image, "acls") => Some(Node::Acls),
             (Node::Image, "clientQuotas") => Some(Node::ClientQuotas),
             (Node::Image, "cluster") => Some(Node::Cluster),

@@ -2,12 +2,11 @@
 
 use ottla_balance::json::STATUS_TAG;
 use serde_json::{Value, json};
-
-use crate::client::admin::Admin;
-use crate::client::{ApiError, ClientError};
-use crate::protocol::codec::{TaggedField, TaggedFields};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
+use ottla_client::admin::Admin;
+use ottla_client::{ApiError, ClientError};
+use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 /// Returns a request that also lists all reassignments.
 pub(crate) fn request() -> ListPartitionReassignmentsRequest {

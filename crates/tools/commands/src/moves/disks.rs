@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use ottla_balance::Volume;
+use ottla_cli::brokers::Registered;
+use ottla_client::admin::{Admin, LogDirDescription};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
 
 use super::Sizes;
 use super::spread::{Broker, Brokers, State};
-use crate::brokers::Registered;
-use crate::client::admin::{Admin, LogDirDescription};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Failure;
-use crate::session::Session;
 
 /// No partition counts as larger than this, so that sums cannot overflow whatever a broker says.
 const LARGEST: i64 = 1 << 43;
@@ -99,8 +99,8 @@ fn intake(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::admin::ReplicaInfo;
     use super::*;
-    use crate::client::admin::ReplicaInfo;
 
     fn of(directories: &[(i64, i64, bool)]) -> (State, Option<u64>) {
         let directory = |&(total, usable, is_cordoned): &(i64, i64, bool)| LogDirDescription {

@@ -13,14 +13,15 @@
 //!
 //! Deleting a topic and an unclean election give up records on purpose, so they ask instead.
 
+use ottla_cli::brokers::Registered;
+use ottla_client::ClientError;
+use ottla_client::admin::Admin;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::ids;
-use crate::brokers::Registered;
-use crate::client::ClientError;
-use crate::client::admin::Admin;
-use crate::common::topic_partition::TopicPartition;
 use crate::counts::counted;
-use crate::exit::Failure;
-use crate::protocol::error_code::ErrorCode;
 
 /// Where a partition is.
 #[derive(Clone, Debug)]

@@ -16,9 +16,10 @@ pub(crate) mod summary;
 
 use std::collections::BTreeMap;
 
-use crate::args::Options;
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Usage;
+use ottla_cli::args::Options;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Usage;
+
 use crate::units;
 
 /// The brokers that have replicas of each partition. The first one is the preferred leader.

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration, ProgressBar, ProgressStyle};
 use tokio::time::Instant;
-
-use crate::client::admin::TopicPartitionReplica;
-use crate::common::topic_partition::TopicPartition;
-use crate::session::Session;
+use ottla_client::admin::TopicPartitionReplica;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::session::Session;
 
 /// The size of a new replica in bytes: the part that was copied, and the total.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

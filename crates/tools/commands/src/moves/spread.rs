@@ -2,8 +2,9 @@
 
 pub(crate) use ottla_balance::spread::{Broker, Brokers, State, Wish};
 
+use ottla_cli::exit::Failure;
+
 use super::{Assignment, Sizes, guard};
-use crate::exit::Failure;
 
 /// Returns the new replicas of `partitions`. `others` are the other partitions in the cluster,
 /// which count as load.

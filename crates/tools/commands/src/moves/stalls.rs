@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_client::admin::{Admin, ConfigResource};
+use ottla_cli::session::Session;
 
 use super::summary::Move;
-use crate::client::admin::{Admin, ConfigResource};
-use crate::session::Session;
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use ottla_wire::internal::Collect;
 use tokio::time::{Instant, sleep};
+use ottla_client::ClientError;
+use ottla_client::admin::Admin;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::summary::Move;
-use crate::client::ClientError;
-use crate::client::admin::Admin;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
 
 /// The time that a change gets to reach the controller or all brokers.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);

@@ -7,13 +7,13 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration};
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::output::{Cut, Table, TableCell, number, text};
+use ottla_cli::session::Session;
 
 use super::disks::Disks;
 use super::{Assignment, ids};
-use crate::common::topic_partition::TopicPartition;
 use crate::counts::counted;
-use crate::output::{Cut, Table, TableCell, number, text};
-use crate::session::Session;
 
 /// The speed for which the time is given if nothing limits it. The tool cannot know the real one.
 const EXAMPLE_RATE: u64 = 100 << 20;

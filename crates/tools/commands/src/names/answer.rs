@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use ottla_wire::common::inert;
+
 use super::cache::can_be_offered;
 use super::line::{End, Line, Shell};
-use crate::common::inert;
 
 /// The value of bash's `COMP_TYPE` when it only lists the offers, as after a second Tab.
 const BASH_LISTS: &str = "63";

@@ -7,18 +7,16 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::ValueHint;
-use ottla_cli::schema_registry;
 use ottla_wire::internal::Collect;
+use ottla_cli::args::{self, FORMER_COMMAND_CONFIG, Options};
+use ottla_client::ClientConfig;
+use ottla_client::admin::{AclBindingFilter, Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResource, ConfigResourceType, ListTransactionsFilter};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::{schema_registry, connect};
 
 use super::cache::{self, PATIENTLY, within};
 use super::line::UNKNOWN;
-use crate::args::{self, FORMER_COMMAND_CONFIG, Options};
-use crate::client::ClientConfig;
-use crate::client::admin::{
-    AclBindingFilter, Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResource, ConfigResourceType, ListTransactionsFilter,
-};
-use crate::session::{Session, runtime};
-use crate::{connect, group_tools, schemas};
+use crate::{group_tools, schemas};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Names {

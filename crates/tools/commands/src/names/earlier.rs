@@ -3,6 +3,9 @@
 
 use std::io::Write;
 
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
+
 use super::answer::{Answer, Offers};
 use super::cache::can_be_offered;
 use super::call::Call;
@@ -10,8 +13,6 @@ use super::cluster::Names;
 use super::kinds::{self, Kind, Pairs};
 use super::line::{Line, Shell};
 use super::offers::{self, SCHEMA_FILES};
-use crate::exit::Exit;
-use crate::session::Session;
 use crate::{OwnCommand, configs};
 
 pub(super) fn run(session: &mut Session, own: &[OwnCommand], kind: &str, line: &str) -> anyhow::Result<Exit> {

@@ -5,10 +5,10 @@
 //! argument that [`of`] does not know.
 
 use clap::{Arg, ValueHint};
+use ottla_client::ClientKind;
+use ottla_record_tools::console_producer::QUICKSTARTS;
 
 use super::cluster::Names;
-use crate::client::ClientKind;
-use crate::console_producer::QUICKSTARTS;
 use crate::group_tools;
 
 #[derive(Clone, Copy, Debug)]

@@ -6,15 +6,15 @@ use std::path::Path;
 use clap::Arg;
 use ottla_cli::profile::{self, Profiles};
 use ottla_wire::internal::Collect;
+use ottla_record_tools::console_consumer::{deserializer, formatter};
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_cli::session::Session;
 
 use super::answer::{Answer, Offer, Offers};
 use super::call::Call;
 use super::cluster::{self, Names};
 use super::kinds::{self, Kind, Pairs};
 use super::properties;
-use crate::console_consumer::{deserializer, formatter};
-use crate::metadata::features::MetadataVersion;
-use crate::session::Session;
 use crate::{acls, configs, get_offsets, run_class, schemas, short};
 
 /// Returns the answer for a value that is a list, of which only the last item is completed.

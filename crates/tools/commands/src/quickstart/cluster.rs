@@ -5,11 +5,11 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::Context;
+use ottla_wire::common::inert::shell_word;
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
 
 use super::{Broker, Step, perform, show, start, tool, typed, wrapped};
-use crate::common::inert::shell_word;
-use crate::exit::Exit;
-use crate::session::Session;
 
 const CREATE: Step = Step {
     about: "This topic has 3 partitions, and each node keeps a copy (a replica) of each:",

@@ -19,11 +19,10 @@ use std::process::{Child, ChildStdout, Command as Process, Stdio};
 
 use anyhow::{Context, bail};
 use clap::{Arg, Command};
-
-use crate::common::inert::shell_word;
-use crate::exit::{Exit, Usage};
-use crate::output::{Tone, paint};
-use crate::session::Session;
+use ottla_wire::common::inert::shell_word;
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::output::{Tone, paint};
+use ottla_cli::session::Session;
 
 /// A command of the tour.
 struct Step {
@@ -116,7 +115,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         let nodes = count.and_then(|count| count.parse().ok()).filter(|nodes| (3..=9).contains(nodes));
         return cluster::run(session, nodes.ok_or_else(|| Usage("--nodes takes a number from 3 to 9".to_owned()))?);
     }
-    if super::operands(session, command(), words)?.is_none() {
+    if ottla_cli::help::operands(session, command(), words)?.is_none() {
         return Ok(Exit::SUCCESS);
     }
     let shows_console = has_user(session);

@@ -9,21 +9,21 @@ use std::time::Duration;
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use ottla_cli::brokers::Registered;
+use ottla_client::admin::{Admin, TopicPartitionReplica};
+use ottla_client::{ApiError, ClientError};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::java_exception;
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
 use super::plan::{self, LogDirs, Plan};
 use super::{Terse, message, say, throttles};
-use crate::brokers::Registered;
-use crate::client::admin::{Admin, TopicPartitionReplica};
-use crate::client::{ApiError, ClientError};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Exit, Failure};
-use crate::java_exception;
 use crate::moves::disks::Disks;
 use crate::moves::summary::Summary;
 use crate::moves::{Assignment, guard, ids, stalls};
-use crate::output::{Cut, Format, Table, TableCell, number, print_json, text};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 /// The time between two attempts to move a replica to a directory while the broker does not have
 /// the replica yet.
@@ -153,7 +153,7 @@ pub(super) async fn run(
     }
     let rollback = plan::document(&current, &log_dirs(admin, &current).await?);
     if session.format() != Format::Json {
-        let text = crate::java_json::text(&rollback);
+        let text = ottla_cli::java_json::text(&rollback);
         writeln!(session.out, "Current partition replica assignment\n\n{text}\n")?;
         writeln!(session.out, "Save this to use as the --reassignment-json-file option during rollback")?;
     }

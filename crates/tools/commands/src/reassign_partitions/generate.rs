@@ -7,26 +7,26 @@ use std::io::Write;
 
 use ottla_wire::internal::Collect;
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_cli::brokers::Registered;
+use ottla_client::admin::Admin;
+use ottla_wire::common::placement::{UsableBroker, place};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::select::{self, Candidate};
+use ottla_cli::session::Session;
+use ottla_cli::{java_exception, java_json};
 
 use super::execute::{described, log_dirs};
 use super::options::Action;
 use super::plan::{self, LogDirs, Plan, read_brokers, read_topics};
-use crate::args::Options;
-use crate::brokers::Registered;
-use crate::client::admin::Admin;
-use crate::common::placement::{UsableBroker, place};
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Exit, Failure, Usage};
 use crate::moves::disks::Disks;
 use crate::moves::spread::{Wish, spread};
 use crate::moves::summary::Summary;
 use crate::moves::{Assignment, guard};
-use crate::output::{Format, print_json};
-use crate::select::{self, Candidate};
-use crate::session::Session;
 use crate::topic_partitions::Partitions;
-use crate::{java_exception, java_json};
 
 /// The partitions to move, and their possible destinations.
 #[derive(Clone, Debug, Default)]

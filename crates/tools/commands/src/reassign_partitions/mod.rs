@@ -19,16 +19,17 @@ use std::io::Write;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use ottla_cli::args::Options;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, PartitionReassignment};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception};
 
-use crate::args::Options;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, PartitionReassignment};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Exit, Usage, is_broken_pipe};
 use crate::moves::{self, Assignment, ids};
-use crate::output::{Cut, Format, Table, TableCell, number, print_json, text};
-use crate::session::{Session, runtime};
-use crate::{Parser, Tool, connect, java_exception};
 use execute::Execution;
 use options::Action;
 use plan::Plan;

@@ -3,11 +3,10 @@
 //! Source: `ReassignPartitionsCommandOptions`, `ReassignPartitionsCommand.validateAndParseArgs`.
 
 use clap::Command;
-
-use crate::args::{self, Options, connection_args, file, flag, optional_value, value};
-use crate::connect;
-use crate::exit::Usage;
-use crate::session::Session;
+use ottla_cli::args::{self, Options, connection_args, file, flag, optional_value, value};
+use ottla_cli::connect;
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
 
 pub(super) fn command() -> Command {
     let [servers, config] = connection_args();

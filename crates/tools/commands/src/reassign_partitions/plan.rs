@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
+use ottla_client::admin::TopicPartitionReplica;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
 
-use crate::client::admin::TopicPartitionReplica;
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Failure;
 use crate::json_file::{self, Node};
 use crate::moves::Assignment;
 

@@ -7,15 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_cli::brokers::{Registered, down};
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, PartitionReassignment};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::java_exception;
+use ottla_cli::session::Session;
 
 use super::say;
-use crate::brokers::{Registered, down};
-use crate::client::ClientError;
-use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, PartitionReassignment};
-use crate::common::topic_partition::TopicPartition;
-use crate::java_exception;
 use crate::moves::Assignment;
-use crate::session::Session;
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";

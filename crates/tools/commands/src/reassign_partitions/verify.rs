@@ -8,19 +8,19 @@ use std::io::Write;
 
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
+use ottla_cli::brokers::{Registered, down};
+use ottla_client::admin::{Admin, TopicPartitionReplica};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Exit;
+use ottla_cli::java_exception;
+use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
 use super::plan::{LogDirs, Plan};
 use super::{Terse, say, throttles};
-use crate::brokers::{Registered, down};
-use crate::client::admin::{Admin, TopicPartitionReplica};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Exit;
 use crate::group_tools::partitions::check_existence;
-use crate::java_exception;
 use crate::moves::{guard, ids};
-use crate::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 /// The current and the planned replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

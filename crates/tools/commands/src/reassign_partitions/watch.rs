@@ -4,16 +4,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_cli::brokers::Registered;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, PartitionReassignment, TopicPartitionReplica};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+
 use super::plan::{self, Plan};
 use super::verify::{LogDirState, log_dir_states};
-use crate::brokers::Registered;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, PartitionReassignment, TopicPartitionReplica};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Exit;
 use crate::moves::progress::{Copied, Progress};
-use crate::session::Session;
-use crate::signals::Signals;
 
 /// Waits until no partition of the plan is moving. Ctrl-C ends only the watching, and not the
 /// moves.

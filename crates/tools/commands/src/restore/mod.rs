@@ -15,11 +15,11 @@ use clap::{Command, ValueHint};
 use ottla_record_tools::remote_options::Remote;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::partition::Reading;
+use ottla_cli::args::{self, Options, connection_args, file, flag, value};
+use ottla_cli::connect;
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::session::{Session, runtime};
 
-use crate::args::{self, Options, connection_args, file, flag, value};
-use crate::connect;
-use crate::exit::{Exit, Usage};
-use crate::session::{Session, runtime};
 use crate::storage::config::read_properties;
 
 /// The options that only the restore of a whole cluster has.

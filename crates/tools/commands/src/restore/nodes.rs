@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use ottla_tiered_storage::backup::install::{Node, Quorum};
+use ottla_cli::args::Options;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::exit::{Failure, Usage};
+use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 
-use crate::args::Options;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::exit::{Failure, Usage};
-use crate::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::storage::config::NodeConfig;
 use crate::storage::format::voters;
 

@@ -11,13 +11,13 @@ use ottla_tiered_storage::backup::topic::TopicPlan;
 use ottla_tiered_storage::backup::torn::Torn;
 use ottla_tiered_storage::backup::unknown::UnknownTopic;
 use serde_json::{Value, json};
+use ottla_wire::common::topic_name;
+use ottla_cli::exit::Exit;
+use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable, text};
+use ottla_cli::session::Session;
+use ottla_cli::time::utc_text;
 
-use crate::common::topic_name;
 use crate::counts::counted;
-use crate::exit::Exit;
-use crate::output::{Format, Table, TableCell, number, print_json, printable, text};
-use crate::session::Session;
-use crate::time::utc_text;
 
 const OF_UNKNOWN_TOPICS: &str = "the unknown topics are left out, and stay in the bucket; they were created or tiered after the last backup \
                                  of the metadata, or deleted long before. To bring one back, restore with --add-topic ID[=NAME]";

@@ -7,19 +7,19 @@ use anyhow::Context;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{Backup, DeletedTopic};
 use ottla_tiered_storage::backup::topic::{Commit, Prepare, Progress, TopicPlan};
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, NewTopic, OffsetAndMetadata};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::placement::{UsableBroker, place};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_name;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, MetadataRequest};
+use ottla_cli::session::Session;
+use ottla_cli::time::utc_text;
 
 use super::report::Report;
-use crate::args::Options;
-use crate::client::admin::{Admin, NewTopic, OffsetAndMetadata};
-use crate::common::clock::SystemClock;
-use crate::common::placement::{UsableBroker, place};
-use crate::common::random::Random;
-use crate::common::topic_name;
-use crate::exit::{Exit, Failure};
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::{AlterReplicaLogDirsRequest, MetadataRequest};
-use crate::session::Session;
-use crate::time::utc_text;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the brokers may take to hear of the topic.

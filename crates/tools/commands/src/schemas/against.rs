@@ -3,15 +3,15 @@
 use ottla_cli::schema_registry;
 use ottla_schema::compatibility::Policy;
 use ottla_serdes::internal::{SchemaFile, SharedFile, Side};
+use ottla_cli::args::{Options, listed};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::session::Session;
 
 use super::assessment::{Assessment, Verdict};
 use super::breaks::{self, Named};
 use super::file::{self, InvalidFile};
 use super::warnings::Warnings;
 use super::{check, options};
-use crate::args::{Options, listed};
-use crate::exit::{Exit, Usage};
-use crate::session::Session;
 
 pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyhow::Result<Exit> {
     options.conflict("against", &["subject", "reference", "normalize", "allow-new", "profile", "command-config"])?;

@@ -4,12 +4,12 @@
 use ottla_schema::compatibility::{Level, Policy};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{self as serdes, LocalSchema, Publication, Registry, SchemaText, Version};
+use ottla_cli::exit::Failure;
 
 use super::breaks::{self, Break, Named};
 use super::file::{self, InvalidFile};
 use super::registry::{found, numbers, offered};
 use super::warnings::Warnings;
-use crate::exit::Failure;
 
 const INVALID_SCHEMA: i32 = 42201;
 

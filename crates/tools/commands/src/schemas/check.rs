@@ -5,16 +5,16 @@ use std::io::{self, Write};
 
 use ottla_serdes::internal::Registry;
 use serde_json::json;
+use ottla_cli::args::{Options, listed};
+use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
+use ottla_cli::output::{Format, Tone, paint, print_json, printable};
+use ottla_cli::session::Session;
 
 use super::assessment::{Assessment, Candidate, Verdict};
 use super::breaks::{self, Named};
 use super::file::{self, InvalidFile};
 use super::warnings::Warnings;
 use super::{options, registry};
-use crate::args::{Options, listed};
-use crate::exit::{Exit, Usage, is_broken_pipe};
-use crate::output::{Format, Tone, paint, print_json, printable};
-use crate::session::Session;
 
 const NOT_CONFIRMED: Exit = Exit(3);
 const INVALID_FILE: Exit = Exit(4);

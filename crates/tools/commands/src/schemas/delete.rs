@@ -7,13 +7,13 @@ use std::io::Write;
 
 use ottla_serdes::internal::{Registry, Version};
 use serde_json::{Value, json};
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, or_missing, print_json, printable};
+use ottla_cli::session::Session;
 
 use super::options;
 use super::registry::{existing_numbers, fetch, named, numbers, offered};
-use crate::args::Options;
-use crate::exit::{Exit, Failure, Usage};
-use crate::output::{Format, or_missing, print_json, printable};
-use crate::session::Session;
 
 /// A version that is about to be deleted.
 struct Doomed {

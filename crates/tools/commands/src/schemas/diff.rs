@@ -10,13 +10,13 @@ use ottla_schema::compatibility::Level;
 use ottla_serdes::internal::{Reference, Registry};
 use serde_json::json;
 use similar::{ChangeTag, TextDiff};
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, Tone, paint, print_json, printable};
+use ottla_cli::session::Session;
 
 use super::breaks::{self, Named};
 use super::{assessment, file, options, registry};
-use crate::args::Options;
-use crate::exit::{Exit, Failure};
-use crate::output::{Format, Tone, paint, print_json, printable};
-use crate::session::Session;
 
 /// After this time the diff is still correct, but may be longer than necessary.
 const SEARCH_FOR: Duration = Duration::from_secs(2);

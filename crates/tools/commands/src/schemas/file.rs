@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use ottla_schema::names::{in_context_of, is_context, is_reserved};
 use ottla_schema::{SchemaType, Strictness};
 use ottla_serdes::internal::{LocalSchema, Reference, Registry, SchemaFile, Version};
+use ottla_cli::args::Options;
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
 
 use super::{options, registry};
-use crate::args::Options;
-use crate::exit::Usage;
-use crate::session::Session;
 
 /// The error for a file that cannot be read, or is not a schema.
 #[derive(Debug, thiserror::Error)]

@@ -6,12 +6,12 @@ use std::io::Write;
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
 use serde_json::{Value, json};
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, or_missing, print_json, printable, text};
+use ottla_cli::session::Session;
 
 use super::registry::{existing_numbers, found, numbers, offered, summary};
-use crate::args::Options;
-use crate::exit::{Exit, Usage};
-use crate::output::{Cut, Format, Table, TableCell, Tone, number, or_missing, print_json, printable, text};
-use crate::session::Session;
 
 /// The number of requests that are under way at once.
 const AT_ONCE: usize = 8;

@@ -26,10 +26,9 @@ use std::ffi::OsString;
 
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::Registry;
-
-use crate::args::{self, Options};
-use crate::exit::{Exit, Failure, Usage};
-use crate::session::{Session, runtime};
+use ottla_cli::args::{self, Options};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::session::{Session, runtime};
 
 pub(super) use options::{ACTIONS, command};
 pub(super) use registry::find as find_registry;
@@ -41,14 +40,14 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let options = Options::parse_among(crate::other_tools, command(), &words, false).map_err(advised)?;
     session.choose(&options);
     if options.has("help") {
-        return crate::help(session, command(), options.typed());
+        return ottla_cli::help::help(session, command(), options.typed());
     }
     if options.has("version") {
         // Users may take this flag for the version of a subject.
         if !options.stray().is_empty() {
             return Err(Usage::new("pass the version after the subject, without --version: 'ottla schemas show orders-value 2'").into());
         }
-        return crate::version(session);
+        return ottla_cli::help::version(session);
     }
     for notice in options.notices() {
         session.warn(notice);

@@ -4,10 +4,9 @@ use clap::{Arg, Command, ValueHint};
 use ottla_cli::schema_registry;
 use ottla_schema::compatibility::Level;
 use ottla_serdes::internal::Version;
-
-use crate::args::{self, Options, file, flag, value};
-use crate::exit::Usage;
-use crate::suggest;
+use ottla_cli::args::{self, Options, file, flag, value};
+use ottla_cli::exit::Usage;
+use ottla_wire::common::suggest;
 
 pub(crate) struct Action {
     pub(crate) name: &'static str,

@@ -5,16 +5,16 @@ use std::io::Write;
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Publication, Registry, has_metadata};
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, or_missing, print_json, printable};
+use ottla_cli::session::Session;
 
 use super::assessment::{Candidate, Verdict};
 use super::breaks::Named;
 use super::file::{self, InvalidFile};
 use super::warnings::Warnings;
 use super::{check, registry};
-use crate::args::Options;
-use crate::exit::{Exit, Failure};
-use crate::output::{Format, or_missing, print_json, printable};
-use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, options: &Options, registry: &Registry, path: &str) -> anyhow::Result<Exit> {
     options.require("subject")?;

@@ -6,11 +6,10 @@ use ottla_cli::{local_registry, schema_registry};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{RegisteredSchema, Registry, URL, Version};
 use serde_json::{Value, json};
-
-use crate::args::Options;
-use crate::exit::Failure;
-use crate::session::Session;
-use crate::suggest;
+use ottla_cli::args::Options;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_wire::common::suggest;
 
 /// Returns the registry, and whether it is the local one because nothing names another.
 pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(Registry, bool)> {

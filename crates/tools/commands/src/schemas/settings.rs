@@ -10,14 +10,14 @@ use ottla_schema::names::{
 };
 use ottla_serdes::internal::Registry;
 use serde_json::{Value, json};
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, Table, TableCell, Tone, print_json, printable, text};
+use ottla_cli::session::Session;
 
 use super::delete::confirm_destruction;
 use super::options;
 use super::registry::{numbers, unknown_subject};
-use crate::args::Options;
-use crate::exit::{Exit, Failure, Usage};
-use crate::output::{Format, Table, TableCell, Tone, print_json, printable, text};
-use crate::session::Session;
 
 const LEVEL: &str = "compatibilityLevel";
 

@@ -7,13 +7,13 @@ use std::os::unix::process::CommandExt;
 
 use anyhow::Context;
 use clap::{Arg, Command, ValueHint};
+use ottla_cli::args::{self, Commands, Options, ToolCommand, flag, values};
+use ottla_cli::exit::Exit;
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
 
 use super::daemon::Daemon;
-use crate::args::{self, Commands, Options, ToolCommand, flag, values};
-use crate::exit::Exit;
-use crate::output::Format;
-use crate::session::Session;
-use crate::{Parser, Tool};
 
 pub(crate) const STANDALONE: Tool = Tool { name: "connect-standalone", parser: Parser::Jopt, command: standalone_command, run: standalone };
 pub(crate) const DISTRIBUTED: Tool =

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
 
 use super::{MARK, Mark};
-use crate::args::Options;
-use crate::exit::{Exit, Failure};
 use crate::java_class;
-use crate::output::{Format, print_json};
-use crate::session::Session;
 
 /// The longest wait for the server. If it needs more time to load, it continues in the background.
 const PATIENCE: Duration = Duration::from_secs(60);

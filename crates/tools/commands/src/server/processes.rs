@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use rustix::process::Pid;
+use ottla_cli::exit::Failure;
 
 use super::{MARK, Mark};
-use crate::exit::Failure;
 
 /// Returns the marked processes of a command of `ottla` that this user may see. The command counts
 /// because programs that a server starts inherit its mark.

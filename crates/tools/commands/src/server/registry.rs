@@ -2,13 +2,13 @@
 //! Confluent's registry. They do for `ottla schema-registry` what their neighbours do for a broker.
 
 use clap::{Arg, Command, ValueHint};
+use ottla_cli::args::{self, Options, flag};
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
 
 use super::daemon::Daemon;
 use super::stop::stop_all;
-use crate::args::{self, Options, flag};
-use crate::exit::Exit;
-use crate::session::Session;
-use crate::{Parser, Tool};
 
 pub(crate) const START: Tool = Tool { name: "schema-registry-start", parser: Parser::Jopt, command: start_command, run: start };
 pub(crate) const STOP: Tool = Tool {

@@ -7,13 +7,14 @@ use std::process;
 use anyhow::Context;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, Command, ValueHint};
+use ottla_cli::args::{self, Options, file, flag, value};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
 
 use super::daemon::Daemon;
 use super::stop::stop_all;
-use crate::args::{self, Options, file, flag, value};
-use crate::exit::{Exit, Usage};
-use crate::session::Session;
-use crate::{Parser, Tool, java_class};
+use crate::java_class;
 
 pub(crate) const KSQL: Tool = Tool { name: "ksql", parser: Parser::JoptWithRequired, command: shell_command, run: shell };
 pub(crate) const KSQL_START: Tool = Tool { name: "ksql-server-start", parser: Parser::Jopt, command: start_command, run: start };

@@ -11,15 +11,16 @@ use std::process;
 use anyhow::Context;
 use clap::{Arg, Command};
 use serde_json::json;
+use ottla_cli::args::{self, Options, flag, value};
+use ottla_cli::connect;
+use ottla_cli::exit::Exit;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
 
 use super::daemon::Daemon;
 use super::{MARK, Mark};
-use crate::args::{self, Options, flag, value};
-use crate::connect;
-use crate::exit::Exit;
-use crate::output::{Format, print_json};
-use crate::session::Session;
-use crate::{Parser, Tool, java_class};
+use crate::java_class;
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-server-start", parser: Parser::Jopt, command, run };
 

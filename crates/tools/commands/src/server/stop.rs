@@ -8,15 +8,15 @@ use clap::Command;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use ottla_cli::args::{self, Options, value};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
 
 use super::Mark;
 use super::daemon::Daemon;
 use super::processes::running;
-use crate::args::{self, Options, value};
-use crate::exit::{Exit, Failure, Usage};
-use crate::output::{Format, print_json};
-use crate::session::Session;
-use crate::{Parser, Tool};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-server-stop", parser: Parser::Jopt, command, run };
 

@@ -5,16 +5,16 @@
 use std::io::Write;
 
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, GroupState, ShareGroupDescription};
+use ottla_cli::exit::Exit;
+use ottla_cli::java_exception;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
 
 use super::rows::{self, Group, GroupOffsets, Member, PartitionOffset};
-use crate::args::Options;
-use crate::client::admin::{Admin, GroupState, ShareGroupDescription};
-use crate::exit::Exit;
 use crate::group_tools::lag::Lag;
 use crate::group_tools::{Kind, described, group_ids};
-use crate::java_exception;
-use crate::output::{Format, print_json};
-use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Share).await?;

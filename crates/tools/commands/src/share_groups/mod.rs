@@ -11,13 +11,14 @@ mod offsets;
 mod options;
 mod rows;
 
-use options::Action;
+use ottla_cli::args::Options;
+use ottla_cli::exit::Exit;
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
 
-use super::args::Options;
-use super::exit::Exit;
+use options::Action;
 use super::group_tools::{self, Kind, TIMEOUT_MS, deletion, group_ids, list};
-use super::session::{Session, runtime};
-use super::{Parser, Tool, connect};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-share-groups", parser: Parser::Jopt, command: options::command, run };
 

@@ -8,21 +8,21 @@ use std::io::Write;
 
 use ottla_wire::internal::Collect;
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupState, OffsetAndMetadata, Results};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::java_exception;
+use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, pad, print_json, text, widest};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
-use crate::args::Options;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, GroupState, OffsetAndMetadata, Results};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Exit, Failure, Usage};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, is_explained};
 use crate::group_tools::resets::{self, NewOffsets};
 use crate::group_tools::target::{Committed, Target, new_offsets};
 use crate::group_tools::{Kind, explain, stop_members};
-use crate::java_exception;
-use crate::output::{Cut, Format, Table, TableCell, Tone, pad, print_json, text, widest};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 /// Returns the group that `--group` names.
 fn group(options: &Options) -> Result<String, Usage> {

@@ -3,12 +3,12 @@
 //! Source: `ShareGroupCommandOptions`.
 
 use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, flag, optional_value, value};
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
 
-use crate::args::{self, Options, connection_args, flag, optional_value, value};
-use crate::exit::Usage;
 use crate::group_tools::arguments::{at_most_one_of, check_describe, dry_run_or_execute, need_groups, need_servers, one_action};
 use crate::group_tools::reset_flags;
-use crate::session::Session;
 
 pub(super) fn command() -> Command {
     let command = args::command("kafka-share-groups", "List, describe and delete share groups, and reset their offsets")

@@ -4,12 +4,12 @@
 //! Source: `ShareGroupService.printOffsets`, `printStates`, `printMembers`.
 
 use serde::Serialize;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::output::{Cut, Table, TableCell, Tone, number, or_missing, pad, text, widest};
 
-use crate::common::topic_partition::TopicPartition;
 use crate::group_tools::assignment::{as_names, assignment_text};
 use crate::group_tools::lag::{Lag, heading, lag_tone};
 use crate::group_tools::list::state_tone;
-use crate::output::{Cut, Table, TableCell, Tone, number, or_missing, pad, text, widest};
 
 /// The position of a group in a partition.
 #[derive(Clone, Debug, Serialize)]

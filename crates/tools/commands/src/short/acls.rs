@@ -3,13 +3,12 @@
 use clap::Arg;
 use ottla_security::acl::host_text;
 use ottla_security::internal::Network;
+use ottla_cli::args::{flag, listed, value};
+use ottla_cli::exit::Usage;
+use ottla_wire::common::{topic_name, suggest};
 
 use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
-use crate::args::{flag, listed, value};
-use crate::common::topic_name;
-use crate::exit::Usage;
-use crate::suggest;
 
 /// The types of resources, which are also the tool's flags for them.
 pub(crate) const RESOURCE_TYPES: [&str; 6] = ["topic", "group", "cluster", "transactional-id", "delegation-token", "user-principal"];

@@ -1,10 +1,12 @@
 //! `ottla configs`, the short form of `kafka-configs`.
 
+use ottla_cli::exit::Usage;
+use ottla_cli::secret_text;
+use ottla_wire::common::suggest;
+
 use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
 use crate::configs::{TYPE_FLAGS, names_of};
-use crate::exit::Usage;
-use crate::{secret_text, suggest};
 
 const TYPE: Operand = Operand {
     names: Names::EntityType,

@@ -2,10 +2,10 @@
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
+use ottla_cli::tool::Tool;
+use ottla_cli::exit::Usage;
 
 use super::sentence::Sentence;
-use crate::Tool;
-use crate::exit::Usage;
 
 /// A short command, such as `ottla topics create` or `ottla consume`.
 pub(crate) struct Short {
@@ -127,7 +127,7 @@ impl Short {
                 _ => without_action(arg).short(letter),
             }
         });
-        crate::args::command("", self.about)
+        ottla_cli::args::command("", self.about)
             .name(format!("ottla {}", self.name()))
             .override_usage(format!("{} [OPTIONS]", self.usage()))
             .args(operands)

@@ -5,11 +5,13 @@
 //! has one of the tool's actions, such as `--list`.
 
 use clap::Arg;
+use ottla_cli::args::{Options, listed};
+use ottla_cli::exit::Usage;
+use ottla_cli::tool::Tool;
+use ottla_wire::common::suggest;
 
 use super::definition::Short;
-use crate::args::{Options, listed};
-use crate::exit::Usage;
-use crate::{TOOLS, Tool, suggest};
+use crate::TOOLS;
 
 pub(super) enum Form {
     /// The command, and whether the first operand is its verb.
@@ -60,7 +62,7 @@ pub(super) fn of(shorts: &[&'static Short], words: &[String], compat: bool) -> R
         first_operand = Options::parse(default.command(), words, false).ok().and_then(|options| options.stray().first().cloned());
     }
     let Some(word) = first_operand else { return Ok(Form::Short(default, false)) };
-    let word = crate::secret_text::hide(&word);
+    let word = ottla_cli::secret_text::hide(&word);
     Err(Usage(match suggest::closest(&word, shorts.iter().flat_map(|short| short.verbs).copied()) {
         // Users of rpk write `topic consume`.
         _ if word == "produce" || word == "consume" => format!("unknown command '{word}'; use 'ottla {word} TOPIC'"),

@@ -1,9 +1,10 @@
 //! `ottla groups` and `ottla lag`, the short forms of `kafka-groups` and `kafka-consumer-groups`.
 
+use ottla_cli::args::{flag, value};
+use ottla_cli::exit::Usage;
+
 use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
-use crate::args::{flag, value};
-use crate::exit::Usage;
 
 const GROUPS: Operand = Operand { names: Names::Group, usage: "GROUP...", help: "The consumer groups" };
 const GROUP: Operand = Operand { names: Names::Group, usage: "GROUP", help: "The consumer group, which must have no members" };

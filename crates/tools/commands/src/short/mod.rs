@@ -23,13 +23,16 @@ mod wording;
 use std::ffi::OsString;
 use std::io::{self, Write};
 
+use ottla_cli::args::{self, Options};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::tool::Tool;
+use ottla_cli::examples;
+use ottla_cli::help::{help, version};
+
 use form::Form;
 use sentence::Sentence;
-
-use crate::args::{self, Options};
-use crate::exit::{Exit, Usage};
-use crate::session::Session;
-use crate::{Tool, examples, help, tool, version};
+use crate::tool;
 
 pub(crate) use acls::{RESOURCE_TYPES, ROLES, resource_type};
 pub(crate) use definition::{Names, Short};

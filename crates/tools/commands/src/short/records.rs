@@ -1,10 +1,11 @@
 //! `ottla produce` and `ottla consume`, the short forms of the console tools.
 
+use ottla_cli::args::flag;
+use ottla_cli::exit::Usage;
+use ottla_record_tools::{console_consumer, console_producer};
+
 use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
-use crate::args::flag;
-use crate::exit::Usage;
-use crate::{console_consumer, console_producer};
 
 pub(super) const PRODUCE: Short = Short {
     nouns: &["produce"],
@@ -58,7 +59,7 @@ pub(super) const CONSUME: Short = Short {
         let offset = "Where to start: an offset, 'start', 'end', -10 for the last 10 records, or a range such as 100..200 [default: start]";
         [
             flag("follow", "Wait for new records"),
-            crate::args::value("offset", "OFFSET", "Offset, start, end, -N, or a range like 100..200").long_help(offset),
+            ottla_cli::args::value("offset", "OFFSET", "Offset, start, end, -N, or a range like 100..200").long_help(offset),
             flag("from-beginning", "The default here").hide(true),
             flag("exit-at-end", "The default here").hide(true),
         ]

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use crate::common::topic_name;
-use crate::exit::Usage;
+use ottla_wire::common::topic_name;
+use ottla_cli::exit::Usage;
 
 /// The operands that are not translated yet, and the flags so far.
 pub(super) struct Sentence {
@@ -33,7 +33,7 @@ impl Sentence {
     pub(super) fn end(&self, advice: &str) -> Result<(), Usage> {
         let Some(word) = self.operands.front() else { return Ok(()) };
         // The word may be the end of a password.
-        let word = crate::secret_text::hide(word);
+        let word = ottla_cli::secret_text::hide(word);
         Err(Usage(format!("unexpected argument '{word}'; {advice}")))
     }
 
@@ -103,6 +103,6 @@ impl Sentence {
             Some(line) if topic.contains(['*', '+', '?', '|', '[', '\\']) => format!("for a pattern use '{line} REGEX'"),
             _ => "a name has up to 249 letters, digits, '.', '_' and '-'".to_owned(),
         };
-        Err(Usage(format!("'{}' is not a valid topic name; {advice}", crate::exit::excerpt(topic))))
+        Err(Usage(format!("'{}' is not a valid topic name; {advice}", ottla_cli::exit::excerpt(topic))))
     }
 }

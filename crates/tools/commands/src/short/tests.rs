@@ -1,7 +1,8 @@
 //! Tests of the translation, without a cluster.
 
+use ottla_wire::common::random::Random;
+
 use super::*;
-use crate::common::random::Random;
 
 fn words(line: &str) -> Vec<String> {
     line.split(' ').filter(|word| !word.is_empty()).map(str::to_owned).collect()

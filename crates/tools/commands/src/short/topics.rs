@@ -1,8 +1,9 @@
 //! `ottla topics`, the short form of `kafka-topics`.
 
+use ottla_cli::exit::Usage;
+
 use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
-use crate::exit::Usage;
 
 const TOPICS: Operand = Operand { names: Names::Topic, usage: "TOPIC...", help: "Topic names" };
 
@@ -14,7 +15,7 @@ pub(super) const LIST: Short = Short {
     tool: &crate::topics::TOOL,
     action: Some("list"),
     flags: Flags::Only(&["topic", "exclude-internal"]),
-    own_flags: || vec![crate::args::value("topic", "REGEX", "Filter by full name; can be repeated")],
+    own_flags: || vec![ottla_cli::args::value("topic", "REGEX", "Filter by full name; can be repeated")],
     letters: &[],
     examples: &[("--exclude-internal", "--list --exclude-internal")],
     translate: |sentence| sentence.end("to list only some topics use --topic REGEX"),
@@ -121,7 +122,7 @@ pub(super) const APPLY: Short = Short {
 
 /// Replaces the tool's `--topic`, whose help mentions patterns.
 fn topic_flag() -> Vec<clap::Arg> {
-    vec![crate::args::value("topic", "TOPIC", "Topic name, instead of the TOPIC argument")]
+    vec![ottla_cli::args::value("topic", "TOPIC", "Topic name, instead of the TOPIC argument")]
 }
 
 /// Takes the new topics. A number beside a name is more likely meant as the number of partitions.

@@ -7,11 +7,10 @@ use std::path::Path;
 
 use anyhow::Context;
 use ottla_wire::internal::address::{Brackets, split_host_port};
-
-use crate::common::{config_providers, properties};
-use crate::exit::Failure;
-use crate::metadata::config::{self, ConfigValue, ConfigValues};
-use crate::session::Session;
+use ottla_wire::common::{config_providers, properties};
+use ottla_cli::exit::Failure;
+use ottla_log::metadata::config::{self, ConfigValue, ConfigValues};
+use ottla_cli::session::Session;
 
 /// The properties that matter here.
 #[derive(Clone, Debug)]

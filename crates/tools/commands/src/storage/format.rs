@@ -7,23 +7,23 @@ use std::path::PathBuf;
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_log::metadata::features::{FEATURES, KRAFT_VERSION, LATEST_METADATA_VERSION, METADATA_VERSION, MetadataVersion};
+use ottla_log::metadata::format::{Formatting, NewDirectory};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_cli::output::{Format, print_json};
+use ottla_wire::protocol::messages::FeatureLevelRecord;
+use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
+use ottla_cli::session::Session;
 
 use super::config::NodeConfig;
 use super::info::Meta;
 use super::scram;
-use crate::args::Options;
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::exit::{Exit, Failure, Usage};
 use crate::feature_levels::{DEFAULT_RELEASE, KnownLevels};
-use crate::metadata::features::{FEATURES, KRAFT_VERSION, LATEST_METADATA_VERSION, METADATA_VERSION, MetadataVersion};
-use crate::metadata::format::{Formatting, NewDirectory};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::output::{Format, print_json};
-use crate::protocol::messages::FeatureLevelRecord;
-use crate::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
-use crate::session::Session;
 
 fn fail<T>(text: impl Into<String>) -> Result<T, Failure> {
     Err(Failure::new(text))

@@ -5,15 +5,15 @@ use std::io::Write;
 use std::path::Path;
 
 use serde_json::json;
-
-use super::config::NodeConfig;
-use crate::common::properties;
-use crate::common::uuid::Uuid;
-use crate::exit::Exit;
-use crate::output::{Format, print_json};
-use crate::session::Session;
+use ottla_wire::common::properties;
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::exit::Exit;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
 use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
+
+use super::config::NodeConfig;
 
 /// The contents of a `meta.properties` of either version. This also reads the version from before
 /// KRaft, which the broker does not.

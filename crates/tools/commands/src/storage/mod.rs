@@ -1,6 +1,6 @@
 //! `kafka-storage` formats the directories of a node, and shows their contents.
 //!
-//! [`crate::metadata::format`] writes the files, as it does when a broker starts with new
+//! [`ottla_log::metadata::format`] writes the files, as it does when a broker starts with new
 //! directories. Differs: the files of all directories are durable before the first directory counts
 //! as formatted. Beyond Kafka: `--output json`. Source: `kafka.tools.StorageTool`,
 //! `org.apache.kafka.metadata.storage.Formatter`.
@@ -14,15 +14,16 @@ use std::io::Write;
 
 use clap::{Command, ValueHint};
 use serde_json::json;
+use ottla_cli::args::{self, Commands, Options, ToolCommand, file, flag, value, with_general_args};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
 
 use self::config::NodeConfig;
-use super::args::{self, Commands, Options, ToolCommand, file, flag, value, with_general_args};
-use super::exit::{Exit, Failure, Usage};
-use super::output::{Format, print_json};
-use super::session::Session;
-use super::{Parser, Tool, feature_levels};
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
+use super::feature_levels;
 
 pub(crate) use self::config::listener;
 pub(crate) use self::info::Meta;

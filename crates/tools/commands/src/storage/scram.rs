@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::common::random::Random;
-use crate::common::scram::{Mechanism, Verifiers, random_salt};
-use crate::exit::Failure;
-use crate::protocol::messages::UserScramCredentialRecord;
-use crate::secret;
-use crate::secret_text::{HIDDEN, is_secret};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::scram::{Mechanism, Verifiers, random_salt};
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::messages::UserScramCredentialRecord;
+use ottla_cli::secret;
+use ottla_cli::secret_text::{HIDDEN, is_secret};
 
 const DEFAULT_ITERATIONS: i32 = 4096;
 

@@ -14,25 +14,26 @@ mod options;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
-use options::Request;
 use ottla_wire::internal::Collect;
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage, one_line};
+use ottla_cli::output::{Cut, Format, Table, TableCell, print_json, text};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception};
+use ottla_client::admin::{Admin, ListGroupsFilter, MemberToRemove, OffsetAndMetadata};
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::connect::ConnectError;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::common::suggest;
 
-use super::args::Options;
-use super::exit::{Exit, Failure, Usage, one_line};
+use options::Request;
 use super::group_tools::internal_topics::is_internal_topic;
 use super::group_tools::resets::{self, NewOffsets};
 use super::group_tools::stop_members;
 use super::group_tools::target::Target;
-use super::output::{Cut, Format, Table, TableCell, print_json, text};
-use super::session::{Session, runtime};
-use super::{Parser, Tool, connect, java_exception};
-use crate::client::admin::{Admin, ListGroupsFilter, MemberToRemove, OffsetAndMetadata};
-use crate::client::{ClientConfig, ClientKind};
-use crate::common::topic_partition::TopicPartition;
-use crate::connect::ConnectError;
-use crate::protocol::error_code::ErrorCode;
-use crate::suggest;
 
 pub(crate) const TOOL: Tool =
     Tool { name: "kafka-streams-application-reset", parser: Parser::JoptWithRequired, command: options::command, run };
@@ -70,7 +71,7 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
     let config = match builder.clone().build() {
         // Kafka's tool uses its default address even if the file contains another one.
         _ if session.compat() && !options.has("bootstrap-server") => builder.flag("bootstrap.servers", DEFAULT_SERVER).build(),
-        Err(crate::client::ConfigError::Missing { .. }) => builder.flag("bootstrap.servers", DEFAULT_SERVER).build(),
+        Err(ottla_client::ConfigError::Missing { .. }) => builder.flag("bootstrap.servers", DEFAULT_SERVER).build(),
         built => built,
     };
     let config = config.map_err(ConnectError::from)?;

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use ottla_wire::internal::Collect;
+use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
 
-use crate::client::admin::{Admin, IsolationLevel, OffsetSpec};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Failure;
 use crate::group_tools::resets::NewOffsets;
 use crate::group_tools::target::{Target, committed};
-use crate::session::Session;
 
 async fn list(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<NewOffsets> {
     let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();

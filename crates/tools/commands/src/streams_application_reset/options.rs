@@ -4,12 +4,12 @@
 //! Source: `StreamsResetter.StreamsResetterOptions`.
 
 use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, file, flag, value};
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
 
-use crate::args::{self, Options, connection_args, file, flag, value};
-use crate::exit::Usage;
 use crate::group_tools::arguments::at_most_one_of;
 use crate::group_tools::reset_flags;
-use crate::session::Session;
 
 pub(super) fn command() -> Command {
     let command = args::command("kafka-streams-application-reset", "Reset a Kafka Streams application to reprocess its input")

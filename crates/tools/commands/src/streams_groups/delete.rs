@@ -6,17 +6,18 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use ottla_cli::args::Options;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, StreamsGroupDescription};
+use ottla_cli::exit::Exit;
+use ottla_cli::java_exception;
+use ottla_cli::output::Format;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+
 use super::offsets::{committed_in_inputs, input_topics, subtopologies};
-use crate::args::Options;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, StreamsGroupDescription};
-use crate::exit::Exit;
 use crate::group_tools::internal_topics::is_internal_topic;
 use crate::group_tools::{Kind, delete_offsets, deletion, explain, group_ids};
-use crate::java_exception;
-use crate::output::Format;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 /// The topics that each group's application has created.
 pub(super) type InternalTopics = BTreeMap<String, Vec<String>>;

@@ -5,16 +5,16 @@
 use std::io::Write;
 
 use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
+use ottla_cli::args::Options;
+use ottla_client::admin::{Admin, GroupState, StreamsGroupDescription};
+use ottla_cli::exit::Exit;
+use ottla_cli::java_exception;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
 
 use super::rows::{self, Group, GroupOffsets, Member};
 use super::{offsets, topology};
-use crate::args::Options;
-use crate::client::admin::{Admin, GroupState, StreamsGroupDescription};
-use crate::exit::Exit;
 use crate::group_tools::{Kind, described, group_ids};
-use crate::java_exception;
-use crate::output::{Format, print_json};
-use crate::session::Session;
 
 /// What to show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,14 +17,15 @@ mod reset;
 mod rows;
 mod topology;
 
-use options::Action;
+use ottla_cli::args::Options;
+use ottla_cli::exit::Exit;
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
 
-use super::args::Options;
-use super::exit::Exit;
+use options::Action;
 use super::group_tools::target::Target;
 use super::group_tools::{self, Kind, TIMEOUT_MS, list};
-use super::session::{Session, runtime};
-use super::{Parser, Tool, connect};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-streams-groups", parser: Parser::Jopt, command: options::command, run };
 

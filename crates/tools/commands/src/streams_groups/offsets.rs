@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec, StreamsGroupDescription, StreamsMemberDescription, StreamsSubtopology};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::java_exception;
 
 use super::rows::PartitionOffset;
-use crate::client::admin::{Admin, IsolationLevel, OffsetSpec, StreamsGroupDescription, StreamsMemberDescription, StreamsSubtopology};
-use crate::common::topic_partition::TopicPartition;
 use crate::group_tools::target::{Committed, committed};
-use crate::java_exception;
 
 /// Returns the parts of a group's topology, or none if the group has not agreed on a topology yet.
 pub(super) fn subtopologies(group: &StreamsGroupDescription) -> &[StreamsSubtopology] {

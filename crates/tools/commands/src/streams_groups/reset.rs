@@ -7,22 +7,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupState, OffsetAndMetadata, StreamsGroupDescription};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::java_exception;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
 use super::delete::{InternalTopics, delete_topics};
 use super::offsets::{committed_in_inputs, committed_in_sources};
-use crate::args::Options;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, GroupState, OffsetAndMetadata, StreamsGroupDescription};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Exit, Failure, Usage};
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, is_explained};
 use crate::group_tools::resets::NewOffsets;
 use crate::group_tools::target::{Committed, Target, check_whole, committed, new_offsets};
 use crate::group_tools::{Kind, explain, group_ids, stop_members};
-use crate::java_exception;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Streams).await?;

@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use ottla_client::admin::{StreamsMemberDescription, StreamsTasks};
+use ottla_cli::output::{Cut, Table, TableCell, Tone, number, or_missing, pad, text, widest};
 
-use crate::client::admin::{StreamsMemberDescription, StreamsTasks};
 use crate::group_tools::lag::{Lag, heading, lag_tone};
 use crate::group_tools::list::state_tone;
 use crate::group_tools::resets::NewOffsets;
-use crate::output::{Cut, Table, TableCell, Tone, number, or_missing, pad, text, widest};
 
 /// The position of a group in a partition.
 #[derive(Clone, Debug, Serialize)]
@@ -295,8 +295,8 @@ pub(super) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::topic_partition::TopicPartition;
     use super::*;
-    use crate::common::topic_partition::TopicPartition;
 
     fn group() -> Group {
         let tasks = |numbers: &[i32]| Tasks { active: [("0".to_owned(), numbers.to_vec())].into(), ..Tasks::default() };

@@ -7,13 +7,13 @@ use std::io::Write;
 
 use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
 use serde::Serialize;
+use ottla_client::admin::Admin;
+use ottla_cli::exit::Exit;
+use ottla_cli::output::{Format, print_json};
+use ottla_wire::protocol::messages::streams_group_describe_response::{TopologyDescription, TopologyDescriptionNode};
+use ottla_cli::session::Session;
 
-use crate::client::admin::Admin;
-use crate::exit::Exit;
 use crate::group_tools::{Kind, described};
-use crate::output::{Format, print_json};
-use crate::protocol::messages::streams_group_describe_response::{TopologyDescription, TopologyDescriptionNode};
-use crate::session::Session;
 
 /// The status of a description that the broker's plug-in could not read.
 const ERROR: i8 = 2;

@@ -7,18 +7,18 @@ use std::io::{self, Write};
 
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
+use ottla_client::admin::{Admin, ConfigResource, NewPartitions, NewTopic};
+use ottla_client::{ApiError, ClientError};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::outcome::Outcome;
+use ottla_cli::output::Format;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::select::{self, Selection};
+use ottla_cli::session::Session;
 
 use super::options::Request;
 use super::{candidates, configs, explain};
-use crate::client::admin::{Admin, ConfigResource, NewPartitions, NewTopic};
-use crate::client::{ApiError, ClientError};
-use crate::exit::{Exit, Failure};
 use crate::losses;
-use crate::outcome::Outcome;
-use crate::output::Format;
-use crate::protocol::error_code::ErrorCode;
-use crate::select::{self, Selection};
-use crate::session::Session;
 
 /// Kafka's warning about names that may become the same metric.
 const COLLISION_WARNING: &str = "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could \

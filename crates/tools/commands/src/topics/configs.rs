@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigSource};
+use ottla_cli::exit::Failure;
+use ottla_cli::outcome::Outcome;
+use ottla_cli::session::Session;
 
 use super::change::changed;
 use super::explain::{explain, similar_config};
 use super::options::Request;
-use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigSource};
-use crate::exit::Failure;
-use crate::outcome::Outcome;
-use crate::session::Session;
 
 pub(super) fn changes(request: &Request) -> Vec<AlterConfigOp> {
     let set = request.configs.iter().map(|(name, value)| (name, AlterConfigOpType::Set, Some(value.clone())));

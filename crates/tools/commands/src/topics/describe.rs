@@ -8,10 +8,10 @@ use std::fmt::Write;
 
 use ottla_wire::internal::Collect;
 use serde::Serialize;
+use ottla_cli::output::{Cut, Table, TableCell, Tone, number, paint, printable, text};
 
 use super::options::Filters;
 use super::stats::{self, TopicStats};
-use crate::output::{Cut, Table, TableCell, Tone, number, paint, printable, text};
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]

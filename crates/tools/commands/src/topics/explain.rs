@@ -1,12 +1,13 @@
 //! Adds advice to errors about topics that the cluster refuses to create, and about unknown
 //! configs.
 
+use ottla_client::ClientError;
+use ottla_client::admin::Admin;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::common::suggest;
+
 use super::options::{Request, TOPIC_CONFIGS};
-use crate::client::ClientError;
-use crate::client::admin::Admin;
-use crate::exit::Failure;
-use crate::protocol::error_code::ErrorCode;
-use crate::suggest;
 
 /// Adds advice to an error if there is any. The broker's own words stay at the beginning, because
 /// scripts may look for them.

@@ -19,21 +19,22 @@ use std::io::Write;
 use std::time::Duration;
 
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::select::{self, Candidate, Selection};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
+use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, Results, TopicPartitionInfo};
+use ottla_client::{ClientConfig, ClientError};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use describe::{PartitionDescription, Reassignment, TopicDescription, TopicListing};
 use options::{Action, Request};
-
-use super::args::Options;
-use super::exit::{Exit, Failure};
-use super::output::{Format, print_json};
-use super::select::{self, Candidate, Selection};
-use super::session::{Session, runtime};
-use super::{Parser, Tool, connect, losses, units};
-use crate::client::admin::{Admin, ConfigEntry, ConfigResource, Results, TopicPartitionInfo};
-use crate::client::{ClientConfig, ClientError};
-use crate::common::topic_partition::TopicPartition;
+use super::{losses, units};
 use crate::keeper::Keeper;
-use crate::protocol::error_code::ErrorCode;
 
 pub(crate) use options::kafkas_uuid_error;
 
@@ -54,10 +55,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return match result {
             Ok(exit) => Ok(exit),
             // Kafka's tool cannot create its client if no bootstrap address can be resolved.
-            Err(error) if connect::is_unresolvable(&error) => Err(crate::java_exception::caught(&error)),
-            Err(error) if super::exit::is_broken_pipe(&error) => Err(error),
+            Err(error) if connect::is_unresolvable(&error) => Err(ottla_cli::java_exception::caught(&error)),
+            Err(error) if ottla_cli::exit::is_broken_pipe(&error) => Err(error),
             Err(error) => {
-                writeln!(session.out, "Error while executing topic command : {}", super::exit::one_line(&error))?;
+                writeln!(session.out, "Error while executing topic command : {}", ottla_cli::exit::one_line(&error))?;
                 // This replaces Kafka's stack trace.
                 Ok(session.report(&error))
             }
@@ -163,7 +164,7 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
         }
     }
     let mut exit = Exit::SUCCESS;
-    let described: Vec<crate::client::admin::TopicDescription> = match request.topic_id {
+    let described: Vec<ottla_client::admin::TopicDescription> = match request.topic_id {
         Some(id) => {
             let listings = admin.list_topics().await?;
             let known = listings.iter().any(|topic| topic.topic_id == id && !(request.exclude_internal && topic.is_internal));
@@ -237,7 +238,7 @@ async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> an
 /// does not allow this request.
 async fn reassignments(
     admin: &Admin,
-    topics: &[crate::client::admin::TopicDescription],
+    topics: &[ottla_client::admin::TopicDescription],
 ) -> Result<BTreeMap<TopicPartition, Reassignment>, ClientError> {
     let partitions: Vec<TopicPartition> = topics
         .iter()
@@ -261,7 +262,7 @@ async fn reassignments(
 }
 
 fn description(
-    topic: crate::client::admin::TopicDescription,
+    topic: ottla_client::admin::TopicDescription,
     entries: Vec<ConfigEntry>,
     reassignments: &mut BTreeMap<TopicPartition, Reassignment>,
 ) -> TopicDescription {

@@ -7,14 +7,14 @@ use std::io::Write;
 
 use clap::Command;
 use ottla_wire::internal::Collect;
+use ottla_cli::args::{self, Options, connection_args, flag, value};
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::connect;
+use ottla_cli::exit::{Failure, Usage};
+use ottla_log::metadata::config::{self, ConfigError};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
-use crate::args::{self, Options, connection_args, flag, value};
-use crate::common::uuid::Uuid;
-use crate::connect;
-use crate::exit::{Failure, Usage};
-use crate::metadata::config::{self, ConfigError};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 use crate::units;
 
 /// The configs that can be set on a topic.

@@ -9,12 +9,12 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration};
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
+use ottla_client::TopicPartition;
+use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec, TopicDescription};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_cli::output::{Column, TableCell, number, or_missing, printable};
 
-use crate::client::TopicPartition;
-use crate::client::admin::{Admin, IsolationLevel, OffsetSpec, TopicDescription};
-use crate::common::clock::{Clock, SystemClock};
 use crate::counts::counted_with_commas;
-use crate::output::{Column, TableCell, number, or_missing, printable};
 use crate::{group_status, tiered};
 
 /// A longer listing has no statistics, because brokers read from disk for each partition.

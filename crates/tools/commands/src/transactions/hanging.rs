@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
 use serde_json::json;
+use ottla_client::admin::{Admin, ListTransactionsFilter, ProducerState, TransactionDescription};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Exit;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
 use super::report::{self, Column, number, text, time};
 use super::{failed, kafkas_message, producers, producers_message};
-use crate::client::admin::{Admin, ListTransactionsFilter, ProducerState, TransactionDescription};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Exit;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 /// The largest number of partitions or topics in one request.
 const BATCH: usize = 500;
@@ -45,7 +45,7 @@ const COLUMNS: [Column; 8] = [
 type Open = (TopicPartition, ProducerState);
 
 pub(super) async fn find(session: &mut Session, admin: &Admin, search: &Search) -> anyhow::Result<Exit> {
-    crate::brokers::require(session, admin, search.broker).await?;
+    ottla_cli::brokers::require(session, admin, search.broker).await?;
     let partitions = partitions(session, admin, search).await?;
     let candidates = session.with_progress("Reading the open transactions", candidates(session, admin, search, &partitions)).await?;
     let hanging = if candidates.is_empty() { candidates } else { without_live(session, admin, candidates).await? };

@@ -14,20 +14,19 @@ use std::str::FromStr;
 
 use clap::Command;
 use serde_json::{Value, json};
+use ottla_cli::args::{self, Commands, Options, ToolCommand, connection_args, flag, value};
+use ottla_client::admin::{AbortTransactionSpec, Admin, ListTransactionsFilter, ProducerState, Results, TransactionDescription, TransactionListing};
+use ottla_client::{ApiError, ClientError};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::connect::ConnectError;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception, time};
 
-use crate::args::{self, Commands, Options, ToolCommand, connection_args, flag, value};
-use crate::client::admin::{
-    AbortTransactionSpec, Admin, ListTransactionsFilter, ProducerState, Results, TransactionDescription, TransactionListing,
-};
-use crate::client::{ApiError, ClientError};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_partition::TopicPartition;
-use crate::connect::ConnectError;
-use crate::exit::{Exit, Failure, Usage};
-use crate::output::{Format, print_json};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::{Session, runtime};
-use crate::{Parser, Tool, connect, java_exception, time};
 use report::{Column, number, text, time as time_column};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-transactions", parser: Parser::Argparse4jOrFail, command, run };
@@ -360,7 +359,7 @@ async fn producers(admin: &Admin, partitions: &[TopicPartition], broker: Option<
 }
 
 async fn describe_producers(session: &mut Session, admin: &Admin, partition: &TopicPartition, broker: Option<i32>) -> anyhow::Result<Exit> {
-    crate::brokers::require(session, admin, broker).await?;
+    ottla_cli::brokers::require(session, admin, broker).await?;
     let asking = producers(admin, std::slice::from_ref(partition), broker);
     let mut results = session.with_progress("Asking the broker", asking).await;
     let states = results.remove(partition).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into())).map_err(|error| {

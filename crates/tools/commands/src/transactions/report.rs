@@ -3,10 +3,9 @@
 use std::io::Write;
 
 use serde_json::{Map, Value};
-
-use crate::output::{self, Format, Table, TableCell, print_json, tabbed};
-use crate::session::Session;
-use crate::time;
+use ottla_cli::output::{self, Format, Table, TableCell, print_json, tabbed};
+use ottla_cli::session::Session;
+use ottla_cli::time;
 
 /// A column of a result in all formats.
 pub(super) struct Column {

@@ -5,12 +5,12 @@
 
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Decoded, Decoder, Notice, SchemaId, unknown_fields_notice};
+use ottla_cli::session::Session;
 
 use super::filter::Filter;
 use super::formatter::FormatError;
 use super::unknown_fields::UnknownFields;
 use crate::schema_options::PARTS;
-use crate::session::Session;
 use crate::to_print::{Shown, ToPrint};
 
 /// How many records that cannot be decoded are named. The others are only counted.

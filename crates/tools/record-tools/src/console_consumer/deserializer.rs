@@ -7,9 +7,10 @@ use std::io::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_wire::internal::java::number as java_number;
 
 use super::formatter::FormatError;
-use crate::{java_number, readable};
+use crate::readable;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deserializer {

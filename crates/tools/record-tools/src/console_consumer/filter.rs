@@ -3,11 +3,12 @@
 //! Invariant: an expression is matched against the text that a formatter would print, so it can
 //! match a key that is a number by its digits.
 
+use ottla_cli::args::{Options, value};
+use ottla_wire::common::pattern::Pattern;
+use ottla_cli::exit::Usage;
+
 use super::deserializer::Deserializer;
 use super::formatter::FormatError;
-use crate::args::{Options, value};
-use crate::common::pattern::Pattern;
-use crate::exit::Usage;
 use crate::to_print::ToPrint;
 
 /// Returns the flags that [`Filter::read`] reads.
@@ -167,8 +168,8 @@ fn all_hold(conditions: &[Condition], deserializer: Option<Deserializer>, bytes:
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::consumer::{RecordHeader, TimestampType};
     use super::*;
-    use crate::client::consumer::{RecordHeader, TimestampType};
 
     fn passes(flags: &[&str], deserializers: [Option<Deserializer>; 3], key: Option<&[u8]>) -> bool {
         let words: Vec<String> = flags.iter().map(ToString::to_string).collect();

@@ -13,14 +13,15 @@ use bytes::Bytes;
 use columns::Columns;
 pub(super) use columns::named_deserializers;
 
+use ottla_cli::exit::Usage;
+use ottla_wire::common::suggest;
+use ottla_cli::terminal::own_bytes;
+
 use super::coordinator_records::Kind;
 use super::deserializer::Deserializer;
 use super::look::Look;
-use crate::exit::Usage;
 use crate::record_json;
-use crate::suggest;
 use crate::template::{self, Field, Part};
-use crate::terminal::own_bytes;
 use crate::to_print::ToPrint;
 
 /// Why a record cannot be printed.
@@ -246,8 +247,8 @@ impl Formatter {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
     use super::*;
-    use crate::client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
 
     fn record() -> ConsumerRecord {
         let header = |key: &'static str, value: Option<&'static str>| RecordHeader { key: key.into(), value: value.map(Into::into) };

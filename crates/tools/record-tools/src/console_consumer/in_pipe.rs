@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::common::topic_partition::TopicPartition;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 /// How many written bytes a reader may not have used: a pipe holds 64 KiB, and its reader has a
 /// buffer too.

@@ -1,11 +1,11 @@
 //! `--key` finds the records of one key.
 
 use serde_json::Value;
+use ottla_cli::args::Options;
+use ottla_wire::common::inert::shell_word;
+use ottla_cli::exit::Usage;
 
 use super::deserializer::Deserializer;
-use crate::args::Options;
-use crate::common::inert::shell_word;
-use crate::exit::Usage;
 use crate::readable;
 use crate::to_print::{Shown, ToPrint};
 

@@ -7,13 +7,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
+use ottla_cli::args::Options;
+use ottla_client::consumer::ConsumerRecord;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::session::Session;
 
 use super::progress::record_count;
-use crate::args::Options;
-use crate::client::consumer::ConsumerRecord;
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::{Failure, Usage};
-use crate::session::Session;
 use crate::to_print::ToPrint;
 
 const DEFAULT_LIMIT_MB: usize = 1024;

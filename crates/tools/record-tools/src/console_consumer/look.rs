@@ -1,8 +1,9 @@
 //! How keys, values and headers look on a terminal.
 
-use crate::output::{Tone, paint};
+use ottla_cli::output::{Tone, paint};
+use ottla_cli::terminal::own_bytes;
+
 use crate::readable::{self, Kind, Layout};
-use crate::terminal::own_bytes;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Look {

@@ -40,6 +40,15 @@ use std::time::Duration;
 
 use anyhow::Context;
 use ottla_schema::SchemaType;
+use ottla_cli::args::Options;
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::session::Session;
+use ottla_cli::signals::end_if_stuck;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_client::ClientConfig;
+use ottla_client::consumer::Consumer;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use decoding::Decoding;
 use options::{Request, Start};
@@ -49,16 +58,6 @@ use reading::{End, Reading};
 use search::Search;
 use stop::{Ending, Stop};
 use writer::Writer;
-
-use super::args::Options;
-use super::connect::{self, ConnectError};
-use super::exit::{Exit, Failure};
-use super::session::Session;
-use super::signals::end_if_stuck;
-use super::{Parser, Tool};
-use crate::client::ClientConfig;
-use crate::client::consumer::Consumer;
-use crate::protocol::error_code::ErrorCode;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-console-consumer",

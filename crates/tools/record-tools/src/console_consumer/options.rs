@@ -8,6 +8,14 @@ use std::time::Duration;
 use clap::Command;
 use ottla_schema::SchemaType;
 use ottla_wire::internal::Collect;
+use ottla_cli::args::{self, Options, connection_args, file, flag, value};
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::time;
 
 use super::decoding::Decoding;
 use super::filter::{self, Filter};
@@ -17,15 +25,7 @@ use super::printing::{either, pairs, read_printing};
 use super::ranges::{self, OffsetRange};
 use super::search::{self, Search};
 use super::{latest, schemas};
-use crate::args::{self, Options, connection_args, file, flag, value};
-use crate::client::{ClientConfig, ClientKind};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::uuid::Uuid;
-use crate::connect::{self, ConnectError};
-use crate::exit::{Failure, Usage};
 use crate::remote_options::{self, Remote};
-use crate::session::Session;
-use crate::time;
 
 pub(super) fn command() -> Command {
     let command = args::command("kafka-console-consumer", "Print records from topics")

@@ -5,18 +5,16 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ottla_wire::internal::Collect;
-
-use crate::client::admin::OffsetSpec;
-use crate::client::cluster::{AutoCreate, Topics};
-use crate::client::consumer::Consumer;
-use crate::client::producer::partition_for_key;
-use crate::client::{ApiError, ClientError};
-use crate::common::pattern::{Pattern, PatternError};
-use crate::common::topic_name;
-use crate::common::topic_partition::TopicPartition;
-use crate::exit::Failure;
-use crate::protocol::error_code::ErrorCode;
-use crate::suggest;
+use ottla_client::admin::OffsetSpec;
+use ottla_client::cluster::{AutoCreate, Topics};
+use ottla_client::consumer::Consumer;
+use ottla_client::producer::partition_for_key;
+use ottla_client::{ApiError, ClientError};
+use ottla_wire::common::pattern::{Pattern, PatternError};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::common::{topic_name, suggest};
 
 /// How long requests to the other leaders wait for one leader that does not answer.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -226,7 +224,7 @@ pub(super) fn named(partitions: &BTreeSet<TopicPartition>) -> String {
     const SHOWN: usize = 5;
     let names: Vec<String> = partitions.iter().take(SHOWN).map(ToString::to_string).collect();
     match partitions.len().saturating_sub(SHOWN) {
-        0 => crate::args::listed(names, "and"),
+        0 => ottla_cli::args::listed(names, "and"),
         1 => format!("{} and 1 other", names.join(", ")),
         others => format!("{} and {others} others", names.join(", ")),
     }

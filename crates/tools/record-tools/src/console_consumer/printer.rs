@@ -4,6 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ottla_client::consumer::ConsumerRecord;
+use ottla_cli::session::Session;
 
 use super::decoding::Decoding;
 use super::formatter::FormatError;
@@ -14,9 +16,7 @@ use super::search::Search;
 use super::stop::{Ending, Stop};
 use super::transactions::Transactions;
 use super::writer::Writer;
-use crate::client::consumer::ConsumerRecord;
 use crate::readable;
-use crate::session::Session;
 use crate::to_print::{Shown, ToPrint};
 
 /// The size at which the buffer is passed to the writer, even if more records are available.
@@ -165,7 +165,7 @@ impl<'a> Printer<'a> {
             return Err(End::Failed(explained(record, error)));
         }
         self.progress.hide();
-        session.warn(format_args!("skipped: {}", crate::exit::one_line(&explained(record, error))));
+        session.warn(format_args!("skipped: {}", ottla_cli::exit::one_line(&explained(record, error))));
         Ok(true)
     }
 

@@ -5,17 +5,18 @@ use std::io::Write;
 
 use ottla_schema::SchemaType;
 use ottla_wire::internal::Collect;
+use ottla_cli::args::Options;
+use ottla_cli::exit::Usage;
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
+use ottla_cli::connect;
 
 use super::decoding::Decoding;
 use super::formatter::{self, Formatter};
 use super::key;
 use super::schemas::Settings;
 use super::search::Search;
-use crate::args::Options;
-use crate::exit::Usage;
-use crate::output::Format;
-use crate::session::Session;
-use crate::{connect, schema_options};
+use crate::schema_options;
 
 /// Returns which of an option's two names to read, and prints a notice if the old one was used.
 /// Returns an error if both were given.

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::time::Instant;
-
-use crate::session::Session;
-use crate::terminal;
+use ottla_cli::session::Session;
+use ottla_cli::terminal;
 
 /// The shortest time between two updates, because more frequent ones only cost time.
 const EVERY: Duration = Duration::from_millis(100);

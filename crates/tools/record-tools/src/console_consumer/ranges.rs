@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use crate::args::Options;
-use crate::exit::Usage;
+use ottla_cli::args::Options;
+use ottla_cli::exit::Usage;
 
 /// Returns the partitions that `--partition` lists, as in `0,2,5-7`. Kafka's tool takes one number.
 pub(super) fn partitions(options: &Options, compat: bool) -> Result<Option<Vec<RangeInclusive<i32>>>, Usage> {

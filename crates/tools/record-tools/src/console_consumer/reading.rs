@@ -16,6 +16,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
+use ottla_client::ClientError;
+use ottla_client::consumer::{Consumer, ConsumerError, ConsumerRecord, LentRecord, RecordHeader};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::connect;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
 
 use super::decoding::Decoding;
 use super::formatter::FormatError;
@@ -28,13 +35,6 @@ use super::search::Search;
 use super::stop::{Ending, Stop};
 use super::waiting::IdleMember;
 use super::writer::Writer;
-use crate::client::ClientError;
-use crate::client::consumer::{Consumer, ConsumerError, ConsumerRecord, LentRecord, RecordHeader};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_partition::TopicPartition;
-use crate::connect;
-use crate::exit::Failure;
-use crate::session::Session;
 use crate::to_print::{AS_BYTES, ToPrint};
 
 /// Why reading ended.

@@ -11,6 +11,9 @@ use std::io;
 use std::ops::Range;
 
 use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
+use ottla_client::consumer::ConsumerRecord;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::session::Session;
 
 use super::options::{Request, Start};
 use super::printer::Printer;
@@ -19,10 +22,7 @@ use super::stop::Stop;
 use super::tail::{FURTHER, Sieve};
 use super::writer::Writer;
 use super::{close_output, conclude};
-use crate::client::consumer::ConsumerRecord;
-use crate::exit::{Exit, Failure};
 use crate::remote_options::{Remote, explained};
-use crate::session::Session;
 use crate::to_print::ToPrint;
 use cursor::{Cursor, Run};
 

@@ -6,13 +6,13 @@
 use ottla_cli::{local_registry, schema_registry};
 use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes::internal::{Decoder, Notices, References, Registry, URL};
+use ottla_cli::args::{Options, value};
+use ottla_cli::exit::{Usage, one_line};
+use ottla_cli::session::{Session, runtime};
 
 use super::decoding::{Decoding, Tolerance};
 use super::formatter::Formatter;
-use crate::args::{Options, value};
-use crate::exit::{Usage, one_line};
 use crate::schema_options::{self, PARTS, Properties, flag_of, take_boolean};
-use crate::session::{Session, runtime};
 
 /// The classes that can be named as `key.deserializer` or `value.deserializer`.
 const DESERIALIZERS: [&str; 3] = [

@@ -7,6 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use ottla_cli::args::{Options, flag, value};
+use ottla_client::consumer::RecordHeader;
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
 
 use super::decoding::Decoding;
 use super::deserializer::Deserializer;
@@ -14,11 +18,7 @@ use super::formatter::FormatError;
 use super::key::{self, Key};
 use super::stop::Stop;
 use super::unknown_fields::UnknownFields;
-use crate::args::{Options, flag, value};
-use crate::client::consumer::RecordHeader;
-use crate::exit::Usage;
 use crate::query::{Excess, Query};
-use crate::session::Session;
 use crate::to_print::{Shown, ToPrint};
 
 /// Returns the flags about fields.

@@ -6,8 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio::sync::watch;
 use tokio::time::Instant;
-
-use crate::signals;
+use ottla_cli::signals;
 
 /// A second signal within this time counts as part of the first, because `timeout` signals first
 /// its child and then the whole process group.

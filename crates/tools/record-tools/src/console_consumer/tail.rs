@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
 use ottla_wire::internal::Collect;
+use ottla_client::consumer::{Consumer, ConsumerRecord};
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::decoding::Decoding;
 use super::filter::Filter;
@@ -17,8 +19,6 @@ use super::partitions::known_older;
 use super::progress::Progress;
 use super::reading::{End, explained};
 use super::search::Search;
-use crate::client::consumer::{Consumer, ConsumerRecord};
-use crate::common::topic_partition::TopicPartition;
 use crate::to_print::ToPrint;
 
 /// The factor by which the next pass reads more offsets.
@@ -198,8 +198,8 @@ impl Pass {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::consumer::TimestampType;
     use super::*;
-    use crate::client::consumer::TimestampType;
 
     fn record(partition: i32, offset: i64, timestamp: i64) -> ConsumerRecord {
         ConsumerRecord {

@@ -8,12 +8,13 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::client::Cluster;
-use crate::client::admin::IsolationLevel;
-use crate::client::internal::{Peek, peek};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::batch::{BatchView, ControlRecordType};
-use crate::protocol::messages::fetch_response::PartitionData;
+use ottla_client::Cluster;
+use ottla_client::admin::IsolationLevel;
+use ottla_client::internal::{Peek, peek};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchView, ControlRecordType};
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+
 use crate::to_print::ToPrint;
 
 /// The most batches to remember in a partition. Beyond it, the counts can be too low.

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ottla_client::admin::Admin;
+use ottla_client::consumer::Consumer;
+use ottla_cli::session::Session;
 
 use super::options::Request;
 use super::partitions::{Finder, Source};
 use super::reading::End;
-use crate::client::admin::Admin;
-use crate::client::consumer::Consumer;
-use crate::session::Session;
 
 /// How often to look for the topic.
 const AGAIN: Duration = Duration::from_millis(200);

@@ -7,15 +7,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_client::admin::{Admin, NewPartitions};
+use ottla_client::cluster::{AutoCreate, Topics};
+use ottla_client::producer::{Producer, ProducerRecord};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_wire::common::suggest;
+use ottla_cli::time;
+
 use super::topic_configs;
-use crate::client::admin::{Admin, NewPartitions};
-use crate::client::cluster::{AutoCreate, Topics};
-use crate::client::producer::{Producer, ProducerRecord};
-use crate::common::clock::{Clock, SystemClock};
-use crate::exit::Failure;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
-use crate::{suggest, time};
 
 /// The tool asks for a topic's retention only when a record is older than this, in milliseconds.
 const RECENT_MS: i64 = 60_000;

@@ -12,13 +12,13 @@ use ottla_serdes::internal::{
     subject_name,
 };
 use ottla_serdes::{SerdesError, SubjectNameStrategy};
+use ottla_client::producer::ProducerRecord;
+use ottla_cli::exit::{Failure, Usage, excerpt};
+use ottla_wire::protocol::batch::RecordHeader;
+use ottla_cli::session::Session;
 
 use super::schemas::{Choice, Naming, Schemas, Source};
-use crate::client::producer::ProducerRecord;
-use crate::exit::{Failure, Usage, excerpt};
-use crate::protocol::batch::RecordHeader;
 use crate::schema_options::{self, PARTS};
-use crate::session::Session;
 
 const IGNORE_RULES: &str = "add --ignore-rules";
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use anyhow::Context;
+use ottla_client::producer::ProducerRecord;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
 
 use super::options::{Input, Request};
 use super::split::{Item, Split};
 use super::{JSON_ESCAPE, Sending, source};
-use crate::client::producer::ProducerRecord;
-use crate::exit::Failure;
-use crate::session::Session;
 
 /// Checks all files before the first record is sent, and returns their total size as far as it is
 /// known. `max_bytes` limits a file that is one record.

@@ -13,13 +13,13 @@ use ottla_schema::SchemaType;
 use ottla_schema::limits::TEXT_BYTES;
 use ottla_serdes::internal::{LocalSchema, References};
 use tokio::time::Instant;
+use ottla_cli::args::{Options, optional_value, value};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::text;
+use ottla_cli::exit::{Failure, Usage, excerpt};
+use ottla_cli::session::Session;
 
-use crate::args::{Options, optional_value, value};
-use crate::common::random::Random;
-use crate::common::text;
-use crate::exit::{Failure, Usage, excerpt};
 use crate::schema_options;
-use crate::session::Session;
 
 /// The records in a second if neither a rate nor a count limits them.
 const USUAL_RATE: f64 = 10.0;

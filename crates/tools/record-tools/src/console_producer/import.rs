@@ -1,13 +1,14 @@
 //! Sends the records of `--input json`, which have their own keys, headers and partitions.
 
+use ottla_client::producer::ProducerRecord;
+use ottla_wire::common::text;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+
 use super::Sending;
 use super::json_input::Records;
 use super::options::Request;
-use crate::client::producer::ProducerRecord;
-use crate::common::text;
-use crate::exit::Failure;
 use crate::record_json::{self, RecordJsonError, RecordRead};
-use crate::session::Session;
 
 impl Sending<'_> {
     /// Sends the record in this line, or the records that end on it. The inner error is about the

@@ -4,7 +4,8 @@
 //! Invariant: programs write each record on its own line, and such records are neither copied nor
 //! parsed here.
 
-use crate::exit::Failure;
+use ottla_cli::exit::Failure;
+
 use crate::record_json::{self, RecordRead};
 
 /// Reads all records of a text, or none if one is wrong or there are more than `most`.

@@ -8,9 +8,9 @@ use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
 
 use serde::Deserialize;
 use tokio::sync::oneshot;
+use ottla_wire::common::text::Utf8Reader;
 
 use super::source;
-use crate::common::text::Utf8Reader;
 use crate::record_json::exported;
 
 /// A longer line is read in pieces, which are not records, so that it cannot use all memory.

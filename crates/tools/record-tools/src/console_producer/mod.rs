@@ -45,6 +45,20 @@ use std::time::Duration;
 use anyhow::Context;
 use ottla_schema::SchemaType;
 use tokio::sync::Notify;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::lost_brokers::Notices;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::signals::{Signals, end_if_stuck};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
+use ottla_client::producer::{Producer, ProducerRecord};
+use ottla_client::{ApiError, ClientConfig, ClientError, TransactionError};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::text::Utf8Reader;
+use ottla_wire::protocol::batch::RecordHeader;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use destination::{Asked, Destination};
 use encoding::Encoding;
@@ -54,22 +68,8 @@ use json_input::Records;
 use options::{Input, Request};
 use prompt::{Prompt, Typed};
 use source::Source;
-
-use super::args::Options;
-use super::exit::{Exit, Failure};
-use super::lost_brokers::Notices;
-use super::output::{Format, print_json};
 use super::record_json::exported;
-use super::session::Session;
-use super::signals::{Signals, end_if_stuck};
-use super::{Parser, Tool, connect};
-use crate::client::producer::{Producer, ProducerRecord};
-use crate::client::{ApiError, ClientConfig, ClientError, TransactionError};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::text::Utf8Reader;
 use crate::console_consumer::progress::{Progress, record_count};
-use crate::protocol::batch::RecordHeader;
-use crate::protocol::error_code::ErrorCode;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-console-producer",

@@ -11,6 +11,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use clap::Command;
 use ottla_schema::SchemaType;
+use ottla_cli::args::{self, Options, connection_args, file, flag, optional_value, value};
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Failure, Usage};
+use ottla_wire::protocol::batch::RecordHeader;
+use ottla_cli::session::Session;
+use ottla_wire::common::suggest;
+use ottla_cli::time;
 
 use super::generate::{self, Generation};
 use super::reader::LineReader;
@@ -18,14 +26,8 @@ use super::schemas::{self, Schemas};
 use super::source::{self, STDIN};
 use super::split::Split;
 use super::template_reader::TemplateReader;
-use crate::args::{self, Options, connection_args, file, flag, optional_value, value};
-use crate::client::{ClientConfig, ClientKind};
-use crate::connect::{self, ConnectError};
-use crate::exit::{Failure, Usage};
-use crate::protocol::batch::RecordHeader;
-use crate::session::Session;
 use crate::template::Field;
-use crate::{schema_options, suggest, time};
+use crate::schema_options;
 
 /// Kafka's only line reader.
 const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";

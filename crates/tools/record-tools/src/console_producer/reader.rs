@@ -8,10 +8,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
-
-use crate::common::pattern::Pattern;
-use crate::exit::{Failure, excerpt};
-use crate::protocol::batch::RecordHeader;
+use ottla_wire::common::pattern::Pattern;
+use ottla_cli::exit::{Failure, excerpt};
+use ottla_wire::protocol::batch::RecordHeader;
 
 /// The rules for parsing lines.
 #[derive(Clone, Debug)]

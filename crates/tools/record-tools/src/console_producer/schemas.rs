@@ -13,12 +13,12 @@ use ottla_serdes::SubjectNameStrategy;
 use ottla_serdes::internal::{
     IdPlace, LocalSchema, Part, Publication, RULES_DISABLED, Reference, Registry, Version, is_registry_property, strategy_of_class,
 };
+use ottla_cli::args::{Options, flag, value};
+use ottla_cli::exit::Usage;
+use ottla_cli::session::{Session, runtime};
 
 use super::generate::Model;
-use crate::args::{Options, flag, value};
-use crate::exit::Usage;
 use crate::schema_options::{self, PARTS, Properties, flag_of, take_boolean};
-use crate::session::{Session, runtime};
 
 /// The flags that exist for keys and for values, without `key-` or `value-`.
 const OF_PART: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", "message"];

@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::exit::Failure;
+use ottla_cli::exit::Failure;
 
 /// The file name that stands for standard input.
 pub(super) const STDIN: &str = "-";

@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
+use ottla_client::producer::ProducerRecord;
+use ottla_cli::exit::{Failure, Usage, excerpt};
+use ottla_wire::protocol::batch::RecordHeader;
 
-use crate::client::producer::ProducerRecord;
-use crate::exit::{Failure, Usage, excerpt};
-use crate::protocol::batch::RecordHeader;
 use crate::template::{self, Field, Part};
 
 /// A field and the text that ends it. The last field ends with the line.

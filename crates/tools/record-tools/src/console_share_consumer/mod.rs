@@ -16,28 +16,27 @@ use std::time::Duration;
 
 use anyhow::Context;
 use tokio::time::Instant;
+use ottla_cli::args::Options;
+use ottla_cli::connect;
+use ottla_cli::exit::{Exit, Failure, one_line};
+use ottla_cli::session::Session;
+use ottla_cli::signals::end_if_stuck;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_client::admin::Admin;
+use ottla_client::cluster::{AutoCreate, Topics};
+use ottla_client::share_consumer::{AcknowledgeType, ShareConsumer, ShareConsumerError, ShareRecord};
+use ottla_wire::common::inert::shell_word;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::MetadataResponse;
+use ottla_wire::common::suggest;
 
 use options::Request;
-
-use super::args::Options;
-use super::connect;
 use super::console_consumer::decoding::Decoding;
 use super::console_consumer::progress::Progress;
 use super::console_consumer::reading::{End, explained};
 use super::console_consumer::stop::{Ending, Stop};
 use super::console_consumer::writer::Writer;
 use super::console_consumer::{CLOSING, CLOSING_SOON, conclude};
-use super::exit::{Exit, Failure, one_line};
-use super::session::Session;
-use super::signals::end_if_stuck;
-use super::{Parser, Tool};
-use crate::client::admin::Admin;
-use crate::client::cluster::{AutoCreate, Topics};
-use crate::client::share_consumer::{AcknowledgeType, ShareConsumer, ShareConsumerError, ShareRecord};
-use crate::common::inert::shell_word;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::MetadataResponse;
-use crate::suggest;
 use crate::to_print::ToPrint;
 
 pub const TOOL: Tool = Tool { name: "kafka-console-share-consumer", parser: Parser::Jopt, command: options::command, run };

@@ -7,19 +7,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, file, flag, value};
+use ottla_client::share_consumer::AcknowledgeType;
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
 
-use crate::args::{self, Options, connection_args, file, flag, value};
-use crate::client::share_consumer::AcknowledgeType;
-use crate::client::{ClientConfig, ClientKind};
-use crate::connect::{self, ConnectError};
 use crate::console_consumer::decoding::Decoding;
 use crate::console_consumer::formatter::{self, Formatter};
 use crate::console_consumer::options::named_group;
 use crate::console_consumer::printing::{either, pairs, read_printing};
 use crate::console_consumer::search::{self, Search};
 use crate::console_consumer::{deserializer, filter, schemas};
-use crate::exit::Usage;
-use crate::session::Session;
 
 /// The group that is used if the user names none.
 const GROUP: &str = "console-share-consumer";

@@ -17,21 +17,21 @@ use anyhow::Context;
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Zoned;
 use serde_json::{Value, json};
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_wire::internal::java::number::fixed;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
+use ottla_client::consumer::{Consumer, RebalanceEvent};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use options::{Request, Topics};
-
-use super::args::Options;
-use super::exit::{Exit, Failure};
-use super::java_number::fixed;
 use super::latencies::rounded;
 use super::metrics::{self, Metric};
-use super::output::{Format, print_json};
-use super::session::Session;
-use super::signals::Signals;
-use super::{Parser, Tool, connect};
-use crate::client::consumer::{Consumer, RebalanceEvent};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
 
 pub const TOOL: Tool = Tool { name: "kafka-consumer-perf-test", parser: Parser::Jopt, command: options::command, run };
 
@@ -243,7 +243,7 @@ async fn connect(session: &mut Session, request: &Request) -> anyhow::Result<Con
     if let (Topics::One(topic), false) = (&request.topics, session.compat()) {
         match consumer.partitions_for(topic).await.map_err(connect::unwrapped) {
             Ok(_) => {}
-            Err(error) if error.downcast_ref().is_some_and(|it: &crate::client::ClientError| it.is(ErrorCode::UnknownTopicOrPartition)) => {
+            Err(error) if error.downcast_ref().is_some_and(|it: &ottla_client::ClientError| it.is(ErrorCode::UnknownTopicOrPartition)) => {
                 return Err(Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition).into());
             }
             Err(error) => return Err(error.context(format!("topic '{topic}'"))),

@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use clap::Command;
 use ottla_java::time::SimpleDateFormat;
-
-use crate::args::{self, Options, connection_args, file, flag, optional_value, value};
-use crate::client::{ClientConfig, ClientKind};
-use crate::common::random::Random;
-use crate::connect::{self, ConnectError};
-use crate::exit::{Failure, Usage};
-use crate::session::Session;
+use ottla_cli::args::{self, Options, connection_args, file, flag, optional_value, value};
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::random::Random;
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::session::Session;
 
 pub(super) const CLIENT_ID: &str = "perf-consumer-client";
 pub(crate) const TIMEOUT_MS: i64 = 10_000;

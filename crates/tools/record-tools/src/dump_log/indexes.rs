@@ -4,11 +4,11 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use serde_json::json;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::batch::{BatchView, NO_TIMESTAMP};
+use ottla_log::storage::inspect::{InspectError, LogFile, OffsetIndexFile, TimeIndexFile};
 
 use super::Dump;
-use crate::exit::Failure;
-use crate::protocol::batch::{BatchView, NO_TIMESTAMP};
-use ottla_log::storage::inspect::{InspectError, LogFile, OffsetIndexFile, TimeIndexFile};
 
 impl Dump<'_> {
     /// Returns the path of the same segment's file with another suffix.

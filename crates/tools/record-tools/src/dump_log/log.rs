@@ -5,18 +5,16 @@ use std::io::Write;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use ottla_cli::exit::Failure;
+use ottla_cli::java_json;
+use ottla_wire::protocol::batch::{BatchHeader, BatchView, ControlRecord, ControlRecordType, NO_SEQUENCE, Record, RecordHeader, increment_sequence};
+use ottla_wire::protocol::codec::{Message, Reader};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::*;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::storage::inspect::{LogBatch, LogBatches, LogEntry, LogFile, OldMessage};
 
 use super::{Dump, optional_long};
-use crate::exit::Failure;
-use crate::java_json;
-use crate::protocol::batch::{
-    BatchHeader, BatchView, ControlRecord, ControlRecordType, NO_SEQUENCE, Record, RecordHeader, increment_sequence,
-};
-use crate::protocol::codec::{Message, Reader};
-use crate::protocol::compression::Compression;
-use crate::protocol::messages::*;
-use crate::raft::snapshot::SnapshotId;
-use ottla_log::storage::inspect::{LogBatch, LogBatches, LogEntry, LogFile, OldMessage};
 
 /// The snapshot with which a new cluster starts.
 const BOOTSTRAP: &str = "bootstrap.checkpoint";

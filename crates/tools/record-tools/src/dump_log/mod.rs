@@ -18,15 +18,15 @@ use std::path::Path;
 
 use clap::Command;
 use serde_json::{Value, json};
-
-use self::decoder::{DECODERS, Decoder};
-use super::args::{self, Options, flag, optional_value, value, with_general_args};
-use super::exit::{Exit, Failure};
-use super::output::Format;
-use super::session::Session;
-use super::{Parser, Tool};
+use ottla_cli::args::{self, Options, flag, optional_value, value, with_general_args};
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
 use ottla_log::storage::fs;
 use ottla_log::storage::inspect::{TxnIndexFile, snapshot_producers};
+
+use self::decoder::{DECODERS, Decoder};
 
 pub const TOOL: Tool = Tool { name: "kafka-dump-log", parser: Parser::Jopt, command, run };
 

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_wire::internal::Collect;
-
-use crate::common::uuid::Uuid;
-use crate::protocol::codec::{DecodeError, Message, Reader};
-use crate::protocol::messages::*;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
+use ottla_wire::protocol::messages::*;
 
 /// Returns a record's value as Kafka's tool prints it, or the reason why it cannot be read.
 pub(super) fn text(value: Bytes) -> Result<String, String> {

@@ -16,22 +16,22 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use bytes::Bytes;
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_wire::internal::java::number::{double, fixed};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::connect;
+use ottla_client::admin::{Admin, NewTopic};
+use ottla_client::consumer::{Consumer, ConsumerError, ConsumerRecord, RecordHeader};
+use ottla_client::producer::{Producer, ProducerRecord};
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use options::Request;
-
-use super::args::Options;
-use super::exit::{Exit, Failure};
-use super::java_number::{double, fixed};
 use super::latencies::{Latencies, milliseconds};
-use super::output::{Format, print_json};
 use super::payload::JavaRandom;
-use super::session::Session;
-use super::signals::Signals;
-use super::{Parser, Tool, connect};
-use crate::client::admin::{Admin, NewTopic};
-use crate::client::consumer::{Consumer, ConsumerError, ConsumerRecord, RecordHeader};
-use crate::client::producer::{Producer, ProducerRecord};
-use crate::common::topic_partition::TopicPartition;
 
 pub const TOOL: Tool = Tool { name: "kafka-e2e-latency", parser: Parser::Jopt, command: options::command, run };
 
@@ -182,8 +182,8 @@ fn print(session: &mut Session, request: &Request, latencies: &Latencies) -> any
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::consumer::TimestampType;
     use super::*;
-    use crate::client::consumer::TimestampType;
 
     fn record(key: Option<&'static str>, value: &'static str, headers: &[RecordHeader]) -> ConsumerRecord {
         ConsumerRecord {

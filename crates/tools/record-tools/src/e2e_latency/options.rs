@@ -7,13 +7,12 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use clap::{Arg, Command};
-
-use crate::args::{self, Options, connection_args, optional_value, value};
-use crate::client::{ClientConfig, ClientKind};
-use crate::common::clock::{Clock, SystemClock};
-use crate::connect::{self, ConnectError};
-use crate::exit::{Failure, Usage};
-use crate::session::Session;
+use ottla_cli::args::{self, Options, connection_args, optional_value, value};
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::session::Session;
 
 const REQUIRED: [&str; 5] = ["bootstrap-server", "topic", "num-records", "producer-acks", "record-size"];
 

@@ -10,16 +10,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Command;
-
-use crate::args::{self, Options, connection_args, file, flag, value, values};
-use crate::client::{ClientConfig, ClientKind};
-use crate::common::pattern::Pattern;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::connect::{self, ConnectError};
-use crate::exit::{Failure, Usage};
-use crate::output::Format;
-use crate::session::Session;
+use ottla_cli::args::{self, Options, connection_args, file, flag, value, values};
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
 
 pub(super) const CLIENT_ID: &str = "perf-producer-client";
 const TRANSACTIONAL_ID_PREFIX: &str = "performance-producer-";

@@ -7,8 +7,8 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use ottla_wire::internal::java::number::fixed;
 
-use crate::java_number::fixed;
 use crate::latencies::{Latencies, milliseconds, rounded};
 
 /// The data about a record on its way, in the 64 bits that the producer stores for us.

@@ -4,13 +4,13 @@ use jaq_core::compile::Undefined;
 use jaq_core::load::parse::{BinaryOp, Def, Expect, Term};
 use jaq_core::load::{self, Arena, File, Loader};
 use jaq_core::{Compiler, Filter};
+use ottla_cli::args::listed;
+use ottla_wire::common::suggest;
 
 use super::library;
 use super::meter::DEPTH;
 use super::metered::Metered;
 use super::reach::{Reach, all_terms};
-use crate::args::listed;
-use crate::suggest;
 
 pub(super) const VARIABLES: [&str; 6] = ["$key", "$headers", "$topic", "$partition", "$offset", "$timestamp"];
 const TEXT_BYTES: usize = 16 << 10;

@@ -27,11 +27,11 @@ use jaq_json::{Num, Val};
 use compile::Compiled;
 use json::Unreadable;
 pub use meter::Excess;
+use ottla_cli::exit::excerpt;
+
 use metered::{Context, Metered};
 use tally::Tally;
 use value::Value;
-
-use crate::exit::excerpt;
 use crate::to_print::{Shown, ToPrint};
 
 /// A compiled filter, and what it has met in the records so far.

@@ -3,9 +3,9 @@
 
 use indicatif::HumanCount;
 use jaq_json::Val;
+use ottla_wire::common::suggest;
 
 use super::json;
-use crate::suggest;
 use crate::to_print::ToPrint;
 
 /// How many records had a problem, and what is told about the first.

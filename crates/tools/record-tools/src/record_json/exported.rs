@@ -7,9 +7,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-
-use crate::client::producer::ProducerRecord;
-use crate::protocol::batch::RecordHeader;
+use ottla_client::producer::ProducerRecord;
+use ottla_wire::protocol::batch::RecordHeader;
 
 /// The buffers that all lines reuse.
 #[derive(Default)]

@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::batch::Batches;
 
 use super::ROUND_BYTES;
 use super::description::{Description, Extent};
 use super::frames::{self, Found};
 use super::select::{Piece, select};
-use crate::exit::Failure;
-use crate::protocol::batch::Batches;
 
 pub(super) const MAGIC: &[u8] = b"ottla-copy\r\n\x1a\n\0\0";
 pub(super) const VERSION: u32 = 1;

@@ -11,15 +11,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use rustix::fs::{Access, access};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::batch::BatchHeader;
 
 use super::archive::{Flaw, GAP, HEAD, Head, MAGIC, RECORDS, Scan, TRAILER, VERSION};
 use super::description::{Description, Extent};
 use super::frames;
 use super::select::Piece;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::exit::Failure;
-use crate::protocol::batch::BatchHeader;
 
 pub struct FileSink {
     path: PathBuf,

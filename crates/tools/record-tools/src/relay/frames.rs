@@ -12,8 +12,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use anyhow::Context;
-
-use crate::exit::Failure;
+use ottla_cli::exit::Failure;
 
 pub(super) const HEADER_BYTES: usize = 13;
 /// The most that is allocated for a frame before its bytes are there.

@@ -15,10 +15,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
+use ottla_cli::exit::Failure;
 
 use super::description::GroupOffsets;
 use super::frames::{self, Found};
-use crate::exit::Failure;
 
 const VERSION: u32 = 1;
 const NOTES: u8 = b'N';

@@ -7,11 +7,11 @@
 use std::ops::Range;
 
 use anyhow::ensure;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchView, DecompressionLimits, TimestampType};
+use ottla_wire::protocol::compression::Compression;
 
 use super::select::Piece;
-use crate::exit::Failure;
-use crate::protocol::batch::{BatchBuilder, BatchView, DecompressionLimits, TimestampType};
-use crate::protocol::compression::Compression;
 
 /// A compressed batch below this size is merged with its neighbours.
 const SMALL_BYTES: usize = 4 << 10;

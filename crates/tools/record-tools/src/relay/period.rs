@@ -6,12 +6,13 @@
 
 use std::ops::Range;
 
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits};
+
 use super::description::{Description, Extent};
 use super::select::Piece;
 use super::source::Source;
 use super::topic::Patience;
-use crate::client::admin::{IsolationLevel, OffsetSpec};
-use crate::protocol::batch::{BatchError, BatchView, DecompressionLimits};
 
 /// Milliseconds since 1970, which are not negative. `to` is not part of the period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

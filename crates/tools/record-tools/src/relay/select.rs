@@ -6,9 +6,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
-
-use crate::protocol::batch::{BatchBuilder, BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage};
-use crate::protocol::compression::Compression;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage};
+use ottla_wire::protocol::compression::Compression;
 
 /// A part of a partition.
 #[derive(Debug)]

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::Context;
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::internal::FetchOrder;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::archive::Archive;
 use super::description::Description;
 use super::select::{Piece, select};
 use super::topic::{Again, Topic};
-use crate::client::admin::{IsolationLevel, OffsetSpec};
-use crate::client::internal::FetchOrder;
-use crate::exit::Failure;
-use crate::protocol::error_code::ErrorCode;
 
 enum Origin {
     Topic(Topic),

@@ -3,15 +3,15 @@ use std::fs;
 
 use bytes::Bytes;
 use ottla_wire::internal::validation_configs;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchView, ControlRecord, Record};
+use ottla_wire::protocol::compression::Compression;
 
 use super::archive::{Flaw, MAGIC, Scan};
 use super::journal::Step;
 use super::pack::pack;
 use super::select::select;
 use super::*;
-use crate::common::random::Random;
-use crate::protocol::batch::{BatchBuilder, BatchView, ControlRecord, Record};
-use crate::protocol::compression::Compression;
 
 const SAMPLE: &[u8] = include_bytes!("../../../../../tests/released/copy/version-1.ottla");
 
@@ -152,6 +152,6 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
 
 #[test]
 fn only_the_brokers_six_configs_are_of_schema_validation() {
-    assert_eq!(crate::metadata::config::topic().iter().filter(|config| validation_configs::contains(config.name)).count(), 6);
+    assert_eq!(ottla_log::metadata::config::topic().iter().filter(|config| validation_configs::contains(config.name)).count(), 6);
     assert!(!validation_configs::contains("confluent.schema.validation.context.name"));
 }

@@ -9,19 +9,19 @@ use anyhow::Context;
 use bytes::Bytes;
 use ottla_wire::internal::Collect;
 use tokio::time::{Instant, sleep};
+use ottla_client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
+use ottla_client::cluster::{AutoCreate, Topics};
+use ottla_client::pool::Use;
+use ottla_client::{ApiError, ClientError};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::FetchRequest;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
 
 use super::ROUND_BYTES;
-use crate::client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
-use crate::client::cluster::{AutoCreate, Topics};
-use crate::client::pool::Use;
-use crate::client::{ApiError, ClientError};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::exit::Failure;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::fetch_response::PartitionData;
 
 /// The last version of Fetch and of Produce that identifies topics by name.
 pub(super) const LAST_BY_NAME: i16 = 12;

@@ -23,21 +23,21 @@ use anyhow::Context;
 use bytes::Bytes;
 use ottla_serdes::internal::validation;
 use ottla_wire::internal::Collect;
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::pool::Use;
+use ottla_client::{ApiError, ClientError};
+use ottla_cli::exit::Failure;
+use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchViewMut, Batches, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP, TimestampType};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::ProduceRequest;
+use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_wire::protocol::messages::produce_response::PartitionProduceResponse;
 
 use super::description::Description;
 use super::journal::{Journal, Step};
 use super::pack::{extend, pack};
 use super::select::Piece;
 use super::topic::{Again, Topic};
-use crate::client::admin::{IsolationLevel, OffsetSpec};
-use crate::client::pool::Use;
-use crate::client::{ApiError, ClientError};
-use crate::exit::Failure;
-use crate::protocol::batch::{BatchError, BatchHeader, BatchViewMut, Batches, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP, TimestampType};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::ProduceRequest;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::produce_response::PartitionProduceResponse;
 
 /// The most requests that are on their way to one broker.
 const IN_FLIGHT: usize = 32;

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::client::admin::ReplicaRecords;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::batch::{BatchHeader, Batches};
+use ottla_client::admin::ReplicaRecords;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchHeader, Batches};
 
 /// A difference between two replicas, in Kafka's words.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,10 +68,10 @@ pub(super) fn compare(partition: &TopicPartition, replies: &BTreeMap<i32, Replic
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use ottla_wire::protocol::batch::BatchBuilder;
+    use ottla_wire::protocol::compression::Compression;
 
     use super::*;
-    use crate::protocol::batch::BatchBuilder;
-    use crate::protocol::compression::Compression;
 
     /// Returns batches of one record each, starting at offset 0.
     fn reply(high_watermark: i64, values: &[&str]) -> ReplicaRecords {

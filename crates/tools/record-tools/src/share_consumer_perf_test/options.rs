@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use clap::Command;
 use ottla_java::time::SimpleDateFormat;
+use ottla_cli::args::{self, Options, connection_args, file, flag, optional_value, value};
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::session::Session;
 
-use crate::args::{self, Options, connection_args, file, flag, optional_value, value};
-use crate::client::{ClientConfig, ClientKind};
-use crate::connect::{self, ConnectError};
 use crate::consumer_perf_test::options::{DATE_FORMAT, REPORTING_INTERVAL_MS, TIMEOUT_MS, one_of};
-use crate::exit::{Failure, Usage};
-use crate::session::Session;
 
 const CLIENT_ID: &str = "perf-share-consumer-client";
 /// The largest number of consumers. With more, the test would only measure how they slow each other

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
-use crate::client::share_consumer::AcknowledgeType;
-use crate::exit::Usage;
+use ottla_client::share_consumer::AcknowledgeType;
+use ottla_cli::exit::Usage;
 
 type Named = (&'static str, AcknowledgeType);
 

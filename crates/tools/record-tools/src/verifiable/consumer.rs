@@ -10,17 +10,17 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Command;
 use serde_json::{Value, json};
+use ottla_cli::args::{self, Options, connection_args, file, flag, value};
+use ottla_client::consumer::{Consumer, ConsumerError, ConsumerRecord, OffsetAndMetadata, RebalanceEvent};
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::tool::{Parser, Tool};
 
 use super::events::{Events, Teller};
-use crate::args::{self, Options, connection_args, file, flag, value};
-use crate::client::consumer::{Consumer, ConsumerError, ConsumerRecord, OffsetAndMetadata, RebalanceEvent};
-use crate::client::{ClientConfig, ClientKind};
-use crate::common::topic_partition::TopicPartition;
-use crate::connect::{self, ConnectError};
-use crate::exit::{Exit, Usage};
-use crate::session::Session;
-use crate::signals::Signals;
-use crate::{Parser, Tool};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-consumer", parser: Parser::Argparse4j, command, run };
 

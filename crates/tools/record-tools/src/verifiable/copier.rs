@@ -12,19 +12,19 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Command;
 use serde_json::json;
-
-use crate::args::{self, Options, connection_args, flag, value};
-use crate::client::cluster::AutoCreate;
-use crate::client::consumer::{CLOSE_TIMEOUT, Consumer, ConsumerGroupMetadata, ConsumerRecord, OffsetAndMetadata, RebalanceEvent};
-use crate::client::producer::{Producer, ProducerRecord};
-use crate::client::{ClientConfig, ClientError, ClientKind, TransactionError};
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
-use crate::connect::{self, ConnectError};
-use crate::exit::{Exit, Usage};
-use crate::session::Session;
-use crate::signals::Signals;
-use crate::{Parser, Tool, java_json};
+use ottla_cli::args::{self, Options, connection_args, flag, value};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::consumer::{CLOSE_TIMEOUT, Consumer, ConsumerGroupMetadata, ConsumerRecord, OffsetAndMetadata, RebalanceEvent};
+use ottla_client::producer::{Producer, ProducerRecord};
+use ottla_client::{ClientConfig, ClientError, ClientKind, TransactionError};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::java_json;
 
 pub const TOOL: Tool = Tool { name: "kafka-transactional-message-copier", parser: Parser::Argparse4j, command, run };
 

@@ -7,10 +7,9 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use serde_json::{Map, Value, json};
-
-use crate::common::clock::{Clock, SystemClock};
-use crate::java_json;
-use crate::session::Session;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_cli::java_json;
+use ottla_cli::session::Session;
 
 /// Holds standard output while a client runs.
 pub(super) struct Events(Teller);

@@ -14,14 +14,13 @@ mod producer;
 mod share_consumer;
 
 use serde_json::json;
+use ottla_cli::args::Options;
+use ottla_cli::connect;
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
+use ottla_client::consumer::ConsumerRecord;
 
 use events::Teller;
-
-use super::args::Options;
-use super::connect;
-use super::exit::Usage;
-use super::session::Session;
-use crate::client::consumer::ConsumerRecord;
 
 pub use consumer::TOOL as CONSUMER;
 pub use copier::TOOL as COPIER;

@@ -12,19 +12,19 @@ use anyhow::Context;
 use clap::Command;
 use serde_json::json;
 use tokio::time::Instant;
+use ottla_cli::args::{self, Options, connection_args, file, value};
+use ottla_client::config::Source;
+use ottla_client::producer::{Producer, ProducerRecord, RecordMetadata};
+use ottla_client::{ClientConfig, ClientError, ClientKind};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::tool::{Parser, Tool};
 
 use super::events::{Events, Teller};
-use crate::args::{self, Options, connection_args, file, value};
-use crate::client::config::Source;
-use crate::client::producer::{Producer, ProducerRecord, RecordMetadata};
-use crate::client::{ClientConfig, ClientError, ClientKind};
-use crate::common::clock::{Clock, SystemClock};
-use crate::connect::{self, ConnectError};
-use crate::exit::{Exit, Usage};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
-use crate::signals::Signals;
-use crate::{Parser, Tool};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-producer", parser: Parser::Argparse4j, command, run };
 

@@ -14,19 +14,19 @@ use anyhow::Context;
 use clap::Command;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
+use ottla_cli::args::{self, Options, connection_args, flag, value};
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use ottla_client::share_consumer::{ShareConsumer, ShareConsumerError, ShareRecord};
+use ottla_client::{ClientConfig, ClientError, ClientKind};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::tool::{Parser, Tool};
 
 use super::ack_pattern::AckPattern;
 use super::events::{Events, Teller};
-use crate::args::{self, Options, connection_args, flag, value};
-use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
-use crate::client::share_consumer::{ShareConsumer, ShareConsumerError, ShareRecord};
-use crate::client::{ClientConfig, ClientError, ClientKind};
-use crate::connect::{self, ConnectError};
 use crate::console_share_consumer::unwrapped;
-use crate::exit::{Exit, Usage};
-use crate::session::Session;
-use crate::signals::Signals;
-use crate::{Parser, Tool};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-share-consumer", parser: Parser::Argparse4j, command, run };
 

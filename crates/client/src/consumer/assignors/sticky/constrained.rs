@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{Claims, Racks};
-use crate::common::topic_partition::TopicPartition;
 use crate::consumer::assignors::{Assignment, TopicRacks};
 
 struct Builder<'a> {

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::{bucket, capacity};
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{Claims, NO_GENERATION, Previous, Racks};
-use crate::common::topic_partition::TopicPartition;
 use crate::consumer::assignors::{Assignment, Member, TopicRacks};
 
 struct Builder<'a> {

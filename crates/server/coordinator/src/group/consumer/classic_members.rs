@@ -6,21 +6,20 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
+use ottla_wire::protocol::messages::leave_group_response::MemberResponse;
+use ottla_wire::protocol::messages::{HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse};
+
 use super::heartbeat::{MemberUpdate, dynamic_member, known_static_member, static_member};
 use super::member::without_epochs;
 use super::migration::classic_protocol;
 use super::{ConsumerGroup, ConsumerGroupMember};
-use crate::common::uuid::Uuid;
 use crate::group::modern::{MemberState, TopicPartitions};
 use crate::group::{
     AfterCommit, CONSUMER_PROTOCOL_TYPE, ClassicMemberJoined, ClientContext, Completed, Effects, GroupError, GroupShard, MemberProtocol,
     ParkedResponse, TimerAction, TimerKey, WaiterId, classic_group, subscription,
-};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
-use crate::protocol::messages::leave_group_response::MemberResponse;
-use crate::protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use crate::timers::Now;
 

@@ -8,11 +8,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::{ConsumerGroup, ConsumerGroupMember, PartitionEpochs};
-use crate::common::uuid::Uuid;
 use crate::group::GroupError;
 use crate::group::modern::{MemberState, TopicPartitions};
-use crate::protocol::error_code::ErrorCode;
 
 /// The facts that determine a member's next step.
 pub(super) struct Reconciliation<'a> {

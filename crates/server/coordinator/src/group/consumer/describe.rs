@@ -3,14 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions as ResponseTopicPartitions};
+
 use super::member::without_epochs;
 use super::{ConsumerGroup, ConsumerGroupMember};
 use crate::group::GroupShard;
 use crate::group::modern::TopicPartitions;
 use crate::group::modern::topics::Topics;
-use crate::protocol::messages::consumer_group_describe_response::{
-    Assignment, DescribedGroup, Member, TopicPartitions as ResponseTopicPartitions,
-};
 
 /// The values of MemberType for members with the classic and with the consumer protocol.
 const CLASSIC_MEMBER: i8 = 0;
@@ -69,7 +68,7 @@ fn describe_member(group: &ConsumerGroup, member: &ConsumerGroupMember, topics: 
 
 /// Leaves out deleted topics.
 fn assignment(partitions: &TopicPartitions, topics: &Topics) -> Assignment {
-    let topic = |(&topic_id, partitions): (&crate::common::uuid::Uuid, &BTreeSet<i32>)| {
+    let topic = |(&topic_id, partitions): (&ottla_wire::common::uuid::Uuid, &BTreeSet<i32>)| {
         Some(ResponseTopicPartitions {
             topic_id,
             topic_name: topics.topic_by_id(topic_id)?.name.clone(),

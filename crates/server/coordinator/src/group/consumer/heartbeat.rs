@@ -5,19 +5,20 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions as ResponseTopicPartitions};
+use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+
 use super::current_assignment::Reconciliation;
 use super::member::without_epochs;
 use super::regex::RegexUpdate;
 use super::{ConsumerGroup, ConsumerGroupMember, LEAVE_GROUP_MEMBER_EPOCH, PartitionEpochs, consumer_subscription_type, records};
-use crate::common::uuid::Uuid;
 use crate::group::config::GroupCoordinatorConfig;
 use crate::group::modern::target_assignment::TargetAssignment;
 use crate::group::modern::{LEAVE_GROUP_STATIC_MEMBER_EPOCH, MemberState, ModernMember, SubscriptionType, TopicPartitions, assignor};
 use crate::group::records::GroupRecord;
 use crate::group::{ClientContext, Effects, Group, GroupError, GroupShard, TimerAction, TimerKey};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions as ResponseTopicPartitions};
-use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use crate::timers::Now;
 
 /// From this version on members generate their own ids.

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::common::uuid::Uuid;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::consumer_group_current_member_assignment_value::TopicPartitions as RecordTopicPartitions;
+use ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
+use ottla_wire::protocol::messages::{ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue};
+
 use crate::group::modern::{MemberState, ModernMember, TopicPartitions};
-use crate::protocol::messages::consumer_group_current_member_assignment_value::TopicPartitions as RecordTopicPartitions;
-use crate::protocol::messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
-use crate::protocol::messages::{ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue};
 
 /// Partitions by topic, each with the assignment epoch in which the member got it. From that epoch
 /// on it may commit offsets for the partition (KIP-1251).
@@ -68,7 +69,7 @@ impl ConsumerGroupMember {
     }
 
     /// Returns the protocol name for a classic member, which is the first one that it supports.
-    pub(super) fn classic_protocol(&self) -> Option<&crate::protocol::messages::consumer_group_member_metadata_value::ClassicProtocol> {
+    pub(super) fn classic_protocol(&self) -> Option<&ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicProtocol> {
         self.classic.as_ref()?.supported_protocols.first()
     }
 

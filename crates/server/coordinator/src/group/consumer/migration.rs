@@ -10,6 +10,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::consumer_group_member_metadata_value::{ClassicMemberMetadata, ClassicProtocol};
+use ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition;
+use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, SyncGroupResponse};
+
 use super::member::with_epoch;
 use super::{ConsumerGroup, ConsumerGroupMember, records};
 use crate::group::modern::{MemberState, TopicPartitions};
@@ -18,10 +23,6 @@ use crate::group::{
     AfterCommit, CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupMember, ClassicGroupState, ConversionToClassic, Effects, Group,
     GroupError, GroupShard, MemberProtocol, TimerAction, TimerKey, classic_group, subscription,
 };
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::consumer_group_member_metadata_value::{ClassicMemberMetadata, ClassicProtocol};
-use crate::protocol::messages::consumer_protocol_assignment::TopicPartition;
-use crate::protocol::messages::{ConsumerProtocolAssignment, SyncGroupResponse};
 use crate::timers::Now;
 
 /// A consumer group that was taken out of the shard during an operation, so that both can be used
@@ -219,7 +220,7 @@ impl GroupShard {
     /// Converts an assignment to the consumer protocol, which uses topic names. Leaves out deleted
     /// topics.
     pub(super) fn protocol_assignment(&self, partitions: &TopicPartitions) -> ConsumerProtocolAssignment {
-        let topic = |(&id, partitions): (&crate::common::uuid::Uuid, &std::collections::BTreeSet<i32>)| {
+        let topic = |(&id, partitions): (&ottla_wire::common::uuid::Uuid, &std::collections::BTreeSet<i32>)| {
             Some(TopicPartition {
                 topic: self.topics.topic_by_id(id)?.name.clone(),
                 partitions: partitions.iter().copied().collect(),

@@ -36,12 +36,13 @@ pub use member::{ConsumerGroupMember, PartitionEpochs};
 pub use offsets::CommitPermission;
 pub use regex::{RegexResolution, ResolvedRegex, resolve_regexes};
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::modern::{
     LEAVE_GROUP_MEMBER_EPOCH, MemberState, ModernGroup, ModernMember, SubscribedTopics, SubscriptionType, subscription_type,
 };
 use super::{CONSUMER_PROTOCOL_TYPE, GroupError};
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
 
 /// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::{ConsumerGroup, ConsumerGroupMember};
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
 
 /// A permission to commit, either for everything or only for partitions that the member has had
 /// since the epoch of its commit. With the second kind, a member that has moved to a newer epoch

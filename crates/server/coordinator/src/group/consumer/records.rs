@@ -1,17 +1,13 @@
 //! The records of consumer groups. Source: `GroupCoordinatorRecordHelpers`.
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::consumer_group_target_assignment_member_value::TopicPartition;
+use ottla_wire::protocol::messages::{ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey, ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataKey, ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue};
+
 use super::member::to_record;
 use super::{ConsumerGroup, ConsumerGroupMember, ResolvedRegex};
-use crate::common::uuid::Uuid;
 use crate::group::modern::TopicPartitions;
 use crate::group::records::GroupRecord;
-use crate::protocol::messages::consumer_group_target_assignment_member_value::TopicPartition;
-use crate::protocol::messages::{
-    ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataKey,
-    ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey, ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataKey,
-    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberKey,
-    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue,
-};
 
 pub(super) fn member_metadata(group_id: &str, member: &ConsumerGroupMember) -> GroupRecord {
     let value = ConsumerGroupMemberMetadataValue {

@@ -16,12 +16,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_wire::internal::Collect;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{ConsumerGroup, ConsumerGroupMember, SubscribedTopics, records};
 use crate::group::records::GroupRecord;
 use crate::group::{Effects, GroupError, GroupShard};
-use crate::metadata::image::MetadataImage;
-use crate::protocol::error_code::ErrorCode;
 use crate::timers::Now;
 
 /// The shortest time between two resolutions of a group's expressions.

@@ -34,7 +34,8 @@ pub mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::common::uuid::Uuid;
+use ottla_wire::common::uuid::Uuid;
+
 use crate::timers::Now;
 
 /// Partitions by topic. It never contains an empty set.

@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::MetadataImage;
+
 use super::assignor::{GroupSpec, MemberSpec, PartitionAssignor, PartitionAssignorError};
 use super::{ModernGroup, ModernMember, SubscriptionType, TopicPartitions};
-use crate::common::uuid::Uuid;
-use crate::metadata::image::MetadataImage;
 
 /// The input of the computation.
 pub struct TargetAssignment<'a, M> {

@@ -10,9 +10,8 @@ use std::sync::Arc;
 
 use ottla_wire::internal::Collect;
 use twox_hash::XxHash3_64;
-
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{MetadataImage, TopicImage};
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{MetadataImage, TopicImage};
 
 /// The version of the hash, which is a part of the hashed bytes.
 const TOPIC_HASH_MAGIC_BYTE: u8 = 0;

@@ -1,11 +1,12 @@
 //! ShareGroupDescribe. Source: `ShareGroup.asDescribedGroup`,
 //! `ShareGroupMember.asShareGroupDescribeMember`.
 
+use ottla_wire::protocol::messages::share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
+
 use super::{ShareGroup, ShareGroupMember};
 use crate::group::GroupShard;
 use crate::group::modern::assignor::{PartitionAssignor, SimpleAssignor};
 use crate::group::modern::topics::Topics;
-use crate::protocol::messages::share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 
 impl GroupShard {
     /// Describes one group for ShareGroupDescribe.

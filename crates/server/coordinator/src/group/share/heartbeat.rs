@@ -4,14 +4,15 @@
 
 use std::borrow::Cow;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions as ResponseTopicPartitions};
+use ottla_wire::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+
 use super::{ShareGroup, ShareGroupMember, StateInitialization, records};
 use crate::group::modern::assignor::SimpleAssignor;
 use crate::group::modern::target_assignment::TargetAssignment;
 use crate::group::modern::{LEAVE_GROUP_MEMBER_EPOCH, MemberState, ModernMember, SubscriptionType, TopicPartitions, subscription_type};
 use crate::group::{ClientContext, Effects, Group, GroupError, GroupShard, TimerAction, TimerKey};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions as ResponseTopicPartitions};
-use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use crate::timers::Now;
 
 /// Validates a request without regard to the group's state.

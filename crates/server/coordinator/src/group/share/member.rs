@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::protocol::messages::share_group_current_member_assignment_value::TopicPartitions as RecordTopicPartitions;
+use ottla_wire::protocol::messages::{ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue};
+
 use crate::group::modern::{MemberState, ModernMember, TopicPartitions};
-use crate::protocol::messages::share_group_current_member_assignment_value::TopicPartitions as RecordTopicPartitions;
-use crate::protocol::messages::{ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue};
 
 /// A member, with the data from its records.
 #[derive(Clone, Debug, PartialEq, Eq)]

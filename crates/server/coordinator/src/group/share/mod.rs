@@ -32,10 +32,11 @@ pub use member::ShareGroupMember;
 pub use offsets::OffsetDeletion;
 pub use state_partitions::{InitTopic, StateDeletion, StateInitialization, StatePartitions};
 
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::modern::ModernGroup;
 use super::{GroupError, GroupShard};
 use crate::group::Group;
-use crate::protocol::error_code::ErrorCode;
 
 /// The protocol type in ListGroups.
 pub const SHARE_PROTOCOL_TYPE: &str = "share";

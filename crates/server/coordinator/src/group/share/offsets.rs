@@ -5,17 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_share_group_offsets_response::{AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic};
+use ottla_wire::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
+use ottla_wire::protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest};
+
 use super::state_partitions::one_record;
 use super::{InitTopic, ShareGroup, StateDeletion, StateInitialization, StatePartitions};
-use crate::common::uuid::Uuid;
 use crate::group::modern::TopicPartitions;
 use crate::group::{Effects, Group, GroupError, GroupShard};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_share_group_offsets_response::{
-    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
-};
-use crate::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
-use crate::protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest};
 use crate::timers::Now;
 
 /// A deletion of offsets in progress: the states that the share coordinator must delete, and the

@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::share_group_state_partition_metadata_value::TopicPartitionsInfo;
 
 use super::{InitTopic, ShareGroup, ShareGroupMember, StatePartitions};
 use crate::group::modern::{LEAVE_GROUP_MEMBER_EPOCH, TopicPartitions};
 use crate::group::records::GroupRecord;
 use crate::group::{Group, GroupShard, GroupType};
-use crate::protocol::messages::share_group_state_partition_metadata_value::TopicPartitionsInfo;
 
 impl GroupShard {
     /// Applies a record of a share group, and ignores other records.

@@ -9,13 +9,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{ShareGroup, records};
-use crate::common::uuid::Uuid;
 use crate::group::modern::TopicPartitions;
 use crate::group::records::GroupRecord;
 use crate::group::{Effects, Group, GroupShard};
-use crate::protocol::error_code::ErrorCode;
 use crate::share::UNINITIALIZED_START_OFFSET;
 use crate::timers::Now;
 

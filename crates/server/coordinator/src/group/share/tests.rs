@@ -1,24 +1,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{MetadataImage, Provenance};
+use ottla_wire::protocol::messages::alter_share_group_offsets_request::{AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic};
+use ottla_wire::protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use ottla_wire::protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, PartitionRecord, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicRecord};
+
 use super::*;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
 use crate::group::config::GroupCoordinatorConfig;
 use crate::group::modern::TopicPartitions;
 use crate::group::modern::topics::TopicsDelta;
 use crate::group::records::GroupRecord;
 use crate::group::{ClientContext, Effects};
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{MetadataImage, Provenance};
-use crate::protocol::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use crate::protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use crate::protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, PartitionRecord, ShareGroupHeartbeatRequest,
-    ShareGroupHeartbeatResponse, TopicRecord,
-};
 use crate::runtime::{LogEntry, Shard};
 use crate::timers::Now;
 

@@ -368,8 +368,8 @@ impl Assignor {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::random::Random;
     use super::*;
-    use crate::common::random::Random;
     use crate::group::streams::internal_topics::ConfiguredInternalTopic;
 
     fn subtopologies(tasks: &[(&str, i32, bool)]) -> BTreeMap<String, ConfiguredSubtopology> {

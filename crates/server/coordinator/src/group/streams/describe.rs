@@ -1,13 +1,14 @@
 //! StreamsGroupDescribe, and the request with which a member adds its topology's description to
 //! that. Source: `StreamsGroup.asDescribedGroup`, `GroupCoordinatorService`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
+use ottla_wire::protocol::messages::streams_group_describe_response::DescribedGroup;
+
 use super::internal_topics::ConfiguredTopology;
 use super::topology::StreamsTopology;
 use super::{StreamsError, StreamsGroup, assignor};
 use crate::group::GroupShard;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
-use crate::protocol::messages::streams_group_describe_response::DescribedGroup;
 use crate::runtime::reads::View;
 
 // The statuses of a topology's description.

@@ -5,10 +5,11 @@
 //! If the topics of a subtopology have different numbers of partitions, Kafka lists partitions that
 //! do not exist; here only existing ones are listed.
 
+use ottla_wire::protocol::messages::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
+
 use super::StreamsGroup;
 use super::member::StreamsGroupMember;
 use super::tasks::{TaskSets, ids, insert};
-use crate::protocol::messages::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
 
 /// Returns the endpoints of all members, with `updated` instead of the stored member. `partitions`
 /// returns the number of a topic's partitions.

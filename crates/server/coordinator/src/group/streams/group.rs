@@ -5,6 +5,8 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::StreamsGroupMetadataValue;
 
 use super::StreamsError;
 use super::internal_topics::ConfiguredTopology;
@@ -16,8 +18,6 @@ use super::topology::StreamsTopology;
 use super::topology_description::Description;
 use crate::group::consumer::CommitPermission;
 use crate::group::modern::INITIAL_EPOCH;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::StreamsGroupMetadataValue;
 
 /// The protocol type in ListGroups.
 pub(in crate::group) const PROTOCOL_TYPE: &str = "streams";

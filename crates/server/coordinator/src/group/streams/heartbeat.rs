@@ -8,6 +8,11 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::{TaskIds, Topology};
+use ottla_wire::protocol::messages::streams_group_heartbeat_response::Status;
+use ottla_wire::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::assignor::{self, AssignmentMember, Hints};
 use super::endpoints;
@@ -24,11 +29,6 @@ use super::{StreamsError, StreamsGroup};
 use crate::group::modern::{LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, METADATA_REFRESH_INTERVAL_MS};
 use crate::group::records::{GroupRecord, group_tombstones};
 use crate::group::{ClientContext, Effects, Group, GroupShard, TimerAction, TimerKey};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::streams_group_heartbeat_request::{TaskIds, Topology};
-use crate::protocol::messages::streams_group_heartbeat_response::Status;
-use crate::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use crate::timers::Now;
 
 /// The result of a heartbeat.

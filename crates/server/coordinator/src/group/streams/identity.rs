@@ -2,13 +2,14 @@
 //! it can stop, return under another member id, and keep its tasks. Source:
 //! `GroupMetadataManager.getOrMaybeCreateStaticStreamsGroupMember`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::StreamsGroupHeartbeatRequest;
+
 use super::member::StreamsGroupMember;
 use super::tasks::AssignedTasks;
 use super::{StreamsError, StreamsGroup, records};
 use crate::group::modern::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 use crate::group::records::GroupRecord;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::StreamsGroupHeartbeatRequest;
 
 /// Returns the sender of a heartbeat that is not its first.
 pub(super) fn known<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a StreamsGroupMember, StreamsError> {

@@ -9,13 +9,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_wire::protocol::messages::streams_group_describe_response as describe_response;
+use ottla_wire::protocol::messages::streams_group_heartbeat_response::Status;
+use ottla_wire::protocol::messages::streams_group_topology_value::{Subtopology, TopicInfo};
 
 use super::StreamsError;
 use super::topology::{StreamsTopology, source_topics};
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use crate::protocol::messages::streams_group_describe_response as describe_response;
-use crate::protocol::messages::streams_group_heartbeat_response::Status;
-use crate::protocol::messages::streams_group_topology_value::{Subtopology, TopicInfo};
 
 /// The status that members get besides their tasks, with the protocol's codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -386,10 +386,10 @@ fn summarize<'a>(names: impl Iterator<Item = &'a str>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::error_code::ErrorCode;
+    use ottla_wire::protocol::messages::StreamsGroupTopologyValue;
+    use ottla_wire::protocol::messages::streams_group_topology_value::{CopartitionGroup, TopicConfig};
     use super::*;
-    use crate::protocol::error_code::ErrorCode;
-    use crate::protocol::messages::StreamsGroupTopologyValue;
-    use crate::protocol::messages::streams_group_topology_value::{CopartitionGroup, TopicConfig};
 
     fn topic(name: &str, partitions: i32) -> TopicInfo {
         TopicInfo { name: name.to_owned(), partitions, ..Default::default() }

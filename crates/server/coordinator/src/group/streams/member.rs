@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::streams_group_describe_response as describe_response;
+use ottla_wire::protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
+use ottla_wire::protocol::messages::{StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue};
 
 use super::tasks::{AssignedTasks, Tasks};
-use crate::protocol::messages::streams_group_describe_response as describe_response;
-use crate::protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
-use crate::protocol::messages::{StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue};
 
 /// A member's progress towards its target assignment, with the codes of the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

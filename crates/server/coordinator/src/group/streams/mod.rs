@@ -40,7 +40,7 @@ pub use group::{StreamsGroup, StreamsGroupState};
 pub use heartbeat::{StreamsHeartbeatAnswer, validate_streams_group_heartbeat};
 pub use internal_topics::StatusCode;
 
-use crate::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 /// Why a request of a streams group was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -162,8 +162,8 @@ fn difference(current: &TaskSets, target: &TaskSets, is_taken: &dyn Fn(&str, i32
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::error_code::ErrorCode;
     use super::*;
-    use crate::protocol::error_code::ErrorCode;
 
     /// The active tasks and copies of subtopology 0 by partition, with their processes.
     #[derive(Default)]

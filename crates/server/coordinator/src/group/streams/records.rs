@@ -2,16 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::protocol::messages::streams_group_metadata_value::LastAssignmentConfig;
+use ottla_wire::protocol::messages::{StreamsGroupCurrentMemberAssignmentKey, StreamsGroupMemberMetadataKey, StreamsGroupMetadataKey, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyKey, StreamsGroupTopologyValue};
+
 use super::StreamsGroup;
 use super::member::StreamsGroupMember;
 use super::tasks::Tasks;
 use crate::group::records::GroupRecord;
-use crate::protocol::messages::streams_group_metadata_value::LastAssignmentConfig;
-use crate::protocol::messages::{
-    StreamsGroupCurrentMemberAssignmentKey, StreamsGroupMemberMetadataKey, StreamsGroupMetadataKey, StreamsGroupMetadataValue,
-    StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue,
-    StreamsGroupTopologyKey, StreamsGroupTopologyValue,
-};
 
 pub(super) fn group_metadata(
     group: &StreamsGroup,

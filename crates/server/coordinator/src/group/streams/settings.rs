@@ -1,10 +1,11 @@
 //! The settings of streams groups that came with Kafka 4.4. They are not fields of
 //! `GroupCoordinatorConfig`, because programs may name all of those. Source: `GroupCoordinatorConfig`.
 
+use ottla_log::metadata::image::ConfigResource;
+
 use super::assignor;
 use crate::group::GroupShard;
 use crate::group::config::Bounded;
-use crate::metadata::image::ConfigResource;
 
 /// The broker's values, which never change while it runs.
 #[derive(Clone, Debug, PartialEq, Eq)]

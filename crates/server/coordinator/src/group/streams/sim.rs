@@ -5,14 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::common::histories;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::TaskOffset;
+
 use super::tasks::{AssignedTasks, TaskId, ids, take};
 use super::tests::{CHANGELOG, Client, SESSION_TIMEOUT_MS, TASKS, durable, group, send, set_topics};
 use super::*;
-use crate::common::histories;
-use crate::common::random::Random;
 use crate::group::config::{Bounded, GroupCoordinatorConfig};
 use crate::group::tests::Harness;
-use crate::protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 const HISTORIES: u64 = 120;
 /// Many short histories find more than a few long ones.
@@ -114,7 +115,7 @@ impl Sim {
         (client.id, client.epoch, client.owned) = (format!("m{}", self.started), 0, Default::default());
     }
 
-    fn beat(&mut self, at: usize) -> crate::protocol::messages::StreamsGroupHeartbeatResponse {
+    fn beat(&mut self, at: usize) -> ottla_wire::protocol::messages::StreamsGroupHeartbeatResponse {
         let mut request = self.clients[at].request();
         // The disk may also have a task that no longer exists.
         let (partition, offset) = (self.random.below(TASKS as u64 + 1) as i32, self.random.below(100) as i64);

@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::TaskOffset;
+use ottla_wire::protocol::messages::{StreamsGroupHeartbeatRequest, streams_group_describe_response as describe_response};
+
 use super::StreamsError;
 use super::topology::StreamsTopology;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::streams_group_heartbeat_request::TaskOffset;
-use crate::protocol::messages::{StreamsGroupHeartbeatRequest, streams_group_describe_response as describe_response};
 
 const MAX_TASKS: usize = 100_000;
 

@@ -6,11 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::protocol::messages::{
-    streams_group_current_member_assignment_value as current_value, streams_group_describe_response as describe_response,
-    streams_group_heartbeat_request as heartbeat_request, streams_group_heartbeat_response as heartbeat_response,
-    streams_group_target_assignment_member_value as target_value,
-};
+use ottla_wire::protocol::messages::{streams_group_current_member_assignment_value as current_value, streams_group_describe_response as describe_response, streams_group_heartbeat_request as heartbeat_request, streams_group_heartbeat_response as heartbeat_response, streams_group_target_assignment_member_value as target_value};
 
 /// Tasks of one kind: subtopology -> partition numbers.
 pub type TaskSets = BTreeMap<String, BTreeSet<i32>>;
@@ -71,7 +67,7 @@ impl Tasks {
     }
 
     /// Returns the tasks that a heartbeat reports, or `None` if it reports none.
-    pub(super) fn from_request(request: &crate::protocol::messages::StreamsGroupHeartbeatRequest) -> Option<Tasks> {
+    pub(super) fn from_request(request: &ottla_wire::protocol::messages::StreamsGroupHeartbeatRequest) -> Option<Tasks> {
         let sets = |tasks: &Option<Vec<heartbeat_request::TaskIds>>| {
             tasks.as_ref().map(|tasks| task_sets(tasks.iter().map(|task| (&task.subtopology_id, &task.partitions))))
         };

@@ -5,13 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::streams_group_describe_response as describe_response;
+use ottla_wire::protocol::messages::streams_group_heartbeat_request as heartbeat_request;
+use ottla_wire::protocol::messages::streams_group_topology_value::{CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo};
 
 use super::StreamsError;
-use crate::protocol::messages::streams_group_describe_response as describe_response;
-use crate::protocol::messages::streams_group_heartbeat_request as heartbeat_request;
-use crate::protocol::messages::streams_group_topology_value::{
-    CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
-};
 
 /// The topology of a group.
 #[derive(Clone, Debug, PartialEq)]

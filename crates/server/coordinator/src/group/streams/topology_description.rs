@@ -8,12 +8,11 @@
 
 use std::collections::HashSet;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::streams_group_describe_response::{TopologyDescription, TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology};
+use ottla_wire::protocol::messages::streams_group_topology_description_update_request as sent;
+
 use super::StreamsError;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::streams_group_describe_response::{
-    TopologyDescription, TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology,
-};
-use crate::protocol::messages::streams_group_topology_description_update_request as sent;
 use crate::timers::Now;
 
 const SOURCE: i8 = 1;

@@ -11,25 +11,22 @@ mod static_members;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::Provenance;
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_wire::protocol::codec::{Message, Writer};
+use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
+use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_wire::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
+use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ottla_wire::protocol::messages::{ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest, SyncGroupRequest};
+use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
 
 use super::classic_group::CONSUMER_PROTOCOL_TYPE;
 use super::*;
-use crate::common::uuid::Uuid;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::Provenance;
-use crate::metadata::record::MetadataRecord;
-use crate::protocol::codec::{Message, Writer};
-use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use crate::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
-use crate::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use crate::protocol::messages::{
-    ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest,
-    SyncGroupRequest,
-};
-use crate::protocol::messages::{PartitionRecord, TopicRecord};
 
 pub(super) const TOPIC_ID: Uuid = Uuid::from_u128(77);
 

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ottla_wire::common::properties::is_quoted;
+
 use super::ConfigError;
-use crate::common::properties::is_quoted;
 use crate::storage::fs;
 
 /// The configs that name a node's directories.

@@ -1,8 +1,9 @@
 //! What setting a config does here. The node applies the value, reports that it has no effect, or
 //! refuses to start with it. It never ignores a config silently if that could matter.
 
+use ottla_wire::common::suggest;
+
 use super::{ConfigDef, ConfigError, DefaultValue, Definition};
-use crate::common::suggest;
 
 /// The effect of setting a config on a node of this program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -30,10 +30,11 @@ pub mod variables;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
+use ottla_wire::common::java_hash;
+
 use super::schema::InvalidConfig;
-use crate::common::java_hash;
-pub use crate::protocol::config_type::ConfigType;
-use crate::protocol::error_code::ErrorCode;
+pub use ottla_wire::protocol::config_type::ConfigType;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 pub use effect::{Effect, suggestion};
 pub use validator::Validator;

@@ -4,8 +4,9 @@
 //!
 //! Source: Kafka's `KafkaDockerWrapper`.
 
+use ottla_wire::common::properties::BEYOND_KAFKA;
+
 use super::{broker, dynamic_broker, synonyms};
-use crate::common::properties::BEYOND_KAFKA;
 
 /// Variables with the same prefix that set no property: those of Apache's scripts, then our own.
 const OTHERS: [&str; 25] = [

@@ -1,5 +1,6 @@
+use ottla_wire::common::uuid::Uuid;
+
 use super::*;
-use crate::common::uuid::Uuid;
 use crate::raft::control::{control_batch, data_batch};
 use crate::raft::election::VoteAsked;
 use crate::raft::fetching::{FetchAnswer, FetchAsked, FetchError, FetchedContent, SnapshotRange};

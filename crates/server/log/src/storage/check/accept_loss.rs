@@ -13,12 +13,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchView, ControlRecord, empty_batch};
+use ottla_wire::protocol::compression::Compression;
 
 use self::markers::{Marker, lost_markers};
 use super::CheckedLog;
-use crate::common::clock::SystemClock;
-use crate::protocol::batch::{BatchBuilder, BatchError, BatchView, ControlRecord, empty_batch};
-use crate::protocol::compression::Compression;
 use crate::storage::config::LogConfig;
 use crate::storage::damage::{self, Damage};
 use crate::storage::epochs::LeaderEpochs;

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_wire::common::clock::SystemClock;
+
 use super::CheckedLog;
-use crate::common::clock::SystemClock;
 use crate::storage::checkpoint;
 use crate::storage::config::LogConfig;
 use crate::storage::dir_checkpoints::DirCheckpoints;

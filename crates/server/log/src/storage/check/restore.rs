@@ -4,8 +4,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_wire::common::clock::SystemClock;
+
 use super::CheckedLog;
-use crate::common::clock::SystemClock;
 use crate::storage::checkpoint::{
     self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
 };
@@ -100,9 +101,10 @@ fn each_batch(stray: &Path, visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageEr
 mod tests {
     use std::path::PathBuf;
 
+    use ottla_wire::common::topic_partition::TopicPartition;
+    use ottla_wire::common::uuid::Uuid;
+
     use super::*;
-    use crate::common::topic_partition::TopicPartition;
-    use crate::common::uuid::Uuid;
     use crate::storage::check::Checker;
     use crate::storage::log::tests::{START_MS, plain_batch, records_from};
     use crate::storage::log::{AppendOrigin, FetchIsolation};

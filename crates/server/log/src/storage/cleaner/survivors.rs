@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::protocol::batch::{BatchBuilder, BatchError, BatchHeader, BatchView, DecompressionLimits, RecordRef, empty_batch};
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchHeader, BatchView, DecompressionLimits, RecordRef, empty_batch};
 
 use super::offset_map::OffsetMap;
 use super::transactions::Transactions;

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use crate::protocol::batch::{BatchHeader, BatchView, ControlRecordType};
+use ottla_wire::protocol::batch::{BatchHeader, BatchView, ControlRecordType};
 
 use crate::storage::txn_index::AbortedTxn;
 
@@ -95,9 +95,9 @@ impl Transactions {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord};
+    use ottla_wire::protocol::compression::Compression;
     use super::*;
-    use crate::protocol::batch::{BatchBuilder, ControlRecord};
-    use crate::protocol::compression::Compression;
 
     fn data(producer_id: i64, base_offset: i64) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Compression::None).base_offset(base_offset).producer(producer_id, 0, 0).transactional(true);

@@ -8,8 +8,7 @@
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-
-use crate::protocol::codec::{TaggedField, TaggedFields};
+use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 
 /// Far above the tags that Kafka gives out, which count from 0.
 pub const TAG: u32 = 10_000;

@@ -23,8 +23,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use ottla_wire::common::random::Random;
+
 use super::StorageError;
-use crate::common::random::Random;
 use crate::storage::bad_blocks::{block_at, overlap};
 
 /// The number of bytes that reach a disk together.

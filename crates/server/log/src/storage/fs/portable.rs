@@ -71,8 +71,9 @@ fn type_of(found: io::Result<fs::FileType>) -> FileType {
 mod tests {
     use std::os::unix::fs::symlink;
 
+    use ottla_wire::common::random::Random;
+
     use super::*;
-    use crate::common::random::Random;
     use crate::storage::fs::{create_dir, list, read, write};
 
     #[test]

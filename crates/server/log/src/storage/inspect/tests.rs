@@ -1,8 +1,9 @@
 //! Tests of reading damaged and padded files.
 
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+
 use super::*;
-use crate::protocol::batch::BatchBuilder;
-use crate::protocol::compression::Compression;
 use crate::storage::padding::PIECE_BYTES;
 
 fn written(name: &str, content: &[u8]) -> (tempfile::TempDir, PathBuf) {

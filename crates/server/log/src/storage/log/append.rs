@@ -8,10 +8,11 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
+use ottla_wire::protocol::batch::BatchHeader;
+use ottla_wire::protocol::compression::Compression;
+
 use super::flush_settings::asks_for_syncs;
 use super::{Log, OffsetMetadata, Writer};
-use crate::protocol::batch::BatchHeader;
-use crate::protocol::compression::Compression;
 use crate::storage::config::LogConfig;
 use crate::storage::errors::{AppendError, StorageError};
 use crate::storage::inflate::Content;

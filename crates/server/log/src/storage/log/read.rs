@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::records::Records;
 
 use super::{Log, OffsetMetadata, Offsets};
-use crate::protocol::batch::Batches;
-use crate::protocol::records::Records;
 use crate::storage::damage;
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;

@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_wire::protocol::batch::{BatchHeader, Batches};
 
 use super::Log;
-use crate::protocol::batch::{BatchHeader, Batches};
 use crate::storage::damage::{self, Damage, Spoils};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;

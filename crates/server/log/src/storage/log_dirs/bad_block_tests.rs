@@ -3,12 +3,12 @@
 use std::io::ErrorKind;
 
 use bytes::Bytes;
+use ottla_wire::protocol::batch::Batches;
 
 use super::damage_tests::{Replica, overwrite, take_ranges_out, transactional, unreadable};
 use super::tests::tp;
 use super::*;
 use crate::internal::{RepairError, Scrub, Source};
-use crate::protocol::batch::Batches;
 use crate::storage::check::{self, Checker, Finding, Repair};
 use crate::storage::cleaner::tests::{clean_within, committed};
 use crate::storage::fs::faults::{self, BadSector};

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::common::topic_partition::TopicPartition;
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use crate::storage::log::Log;
 
 /// A log and its directory.

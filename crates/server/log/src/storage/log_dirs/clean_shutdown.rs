@@ -9,8 +9,9 @@
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::{Dir, LogDirs};
-use crate::common::topic_partition::TopicPartition;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 

@@ -7,8 +7,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::{Hosted, LogDirs};
-use crate::common::topic_partition::TopicPartition;
 use crate::storage::checkpoint::CLEANER_OFFSET_CHECKPOINT;
 use crate::storage::cleaner::{self, CleanError, Cleanable, Cleaner, CleanerConfig, Throttle};
 use crate::storage::errors::StorageError;
@@ -257,8 +258,8 @@ impl LogDirs {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::uuid::Uuid;
     use super::*;
-    use crate::common::uuid::Uuid;
     use crate::storage::config::{CleanupPolicy, LogConfig};
     use crate::storage::log_dirs::tests::{Node, tp};
 

@@ -4,12 +4,12 @@
 use std::io::{Seek, SeekFrom, Write};
 
 use bytes::Bytes;
+use ottla_wire::common::histories;
+use ottla_wire::protocol::batch::Batches;
 
 use super::tests::{Node, tp};
 use super::*;
-use crate::common::histories;
 use crate::internal::{RepairError, Scrub, Source, accept_loss};
-use crate::protocol::batch::Batches;
 use crate::storage::check::{Checker, Finding};
 use crate::storage::cleaner::tests::{DAY_MS, batch, clean_within, committed, end_transaction, last_values};
 use crate::storage::config::CleanupPolicy;

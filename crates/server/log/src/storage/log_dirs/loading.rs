@@ -9,12 +9,13 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::{
     CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX, HIGH_WATERMARK_CHECKPOINT, Hosted,
     LOG_START_OFFSET_CHECKPOINT, LogDirs, RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE, STRAY_DIR_SUFFIX, checkpoint, clean_shutdown,
     moves,
 };
-use crate::common::topic_partition::TopicPartition;
 use crate::storage::config::LogConfig;
 use crate::storage::cut_records::CutRecords;
 use crate::storage::errors::StorageError;

@@ -16,9 +16,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+
 use super::{DELETE_DIR_SUFFIX, Hosted, LogDirs, LogDirsError, MANY_FILES, STRAY_DIR_SUFFIX};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::storage::config::LogConfig;
 use crate::storage::dir_names::set_aside_name;
 use crate::storage::errors::StorageError;

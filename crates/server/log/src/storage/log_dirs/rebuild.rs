@@ -19,8 +19,9 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_wire::protocol::batch::BatchHeader;
+
 use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, Hosted, LogDirs, set_aside_name};
-use crate::protocol::batch::BatchHeader;
 use crate::storage::damage::{self, Spoils};
 use crate::storage::errors::ReadError;
 use crate::storage::fs;

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 use std::task::{Context, Poll};
 
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::LogDirs;
-use crate::common::topic_partition::TopicPartition;
 
 impl LogDirs {
     /// Returns the partitions that have rolled since the last call, or wakes the task at the next

@@ -15,8 +15,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::LogDirs;
-use crate::common::topic_partition::TopicPartition;
 use crate::storage::damage;
 use crate::storage::fs;
 use crate::storage::log::Log;

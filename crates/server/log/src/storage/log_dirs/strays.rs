@@ -5,9 +5,10 @@
 
 use std::sync::{MutexGuard, PoisonError};
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+
 use super::{Hosted, LogDirs, STRAY_DIR_SUFFIX};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::storage::fs;
 use crate::storage::log::Log;
 

@@ -1,6 +1,7 @@
+use ottla_wire::common::clock::ManualClock;
+
 use super::clean_shutdown::CLEAN_SHUTDOWN_FILE;
 use super::*;
-use crate::common::clock::ManualClock;
 use crate::storage::log::tests::{START_MS, plain_batch, produce};
 
 pub(super) struct Node {

@@ -24,11 +24,12 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_wire::common::histories;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches};
+
 use super::invariants::{findings, records};
 use super::{HISTORIES, Model, assert_injected};
-use crate::common::histories;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::batch::{BatchHeader, BatchView, Batches};
 use crate::storage::check::{Checker, Finding};
 use crate::storage::checkpoint;
 use crate::storage::fs::faults::Fault;

@@ -1,6 +1,7 @@
 //! Regression tests for the bugs that the model has found.
 
-use crate::common::random::Random;
+use ottla_wire::common::random::Random;
+
 use crate::storage::cleaner::tests::{batch, committed, compacted, end_transaction};
 use crate::storage::config::LogConfig;
 use crate::storage::fs;

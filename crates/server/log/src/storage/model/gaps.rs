@@ -1,6 +1,7 @@
 //! Tests that recovery tells a hole, which a power cut leaves, from a gap, which compaction leaves.
 
-use crate::common::random::Random;
+use ottla_wire::common::random::Random;
+
 use crate::storage::cleaner::tests::compacted;
 use crate::storage::config::LogConfig;
 use crate::storage::fs;

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, ControlRecordType, Record};
+
 use super::written::{FoundRecord, Transactions, What};
 use super::{Expected, Model};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::batch::{BatchHeader, BatchView, Batches, ControlRecordType, Record};
 use crate::storage::check::{Checker, Finding};
 use crate::storage::checkpoint::LEADER_EPOCH_CHECKPOINT;
 use crate::storage::cleaner::tests::committed;

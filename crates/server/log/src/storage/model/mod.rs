@@ -34,6 +34,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_wire::common::clock::{Clock, ManualClock};
+use ottla_wire::common::histories;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord};
+use ottla_wire::protocol::compression::Compression;
+
 use super::cleaner::CleanError;
 use super::cleaner::tests::{DAY_MS, clean_within};
 use super::config::{CleanupPolicy, LogConfig};
@@ -41,12 +48,6 @@ use super::errors::{AppendError, ReadError, StorageError};
 use super::fs::faults::{Disk, Fault, injected};
 use super::log::tests::START_MS;
 use super::log::{AppendOrigin, Log, LogOptions};
-use crate::common::clock::{Clock, ManualClock};
-use crate::common::histories;
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::batch::{BatchBuilder, ControlRecord};
-use crate::protocol::compression::Compression;
 
 mod flips;
 mod found;

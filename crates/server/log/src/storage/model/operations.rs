@@ -2,7 +2,8 @@
 
 use std::io::ErrorKind;
 
-use crate::common::random::Random;
+use ottla_wire::common::random::Random;
+
 use crate::storage::check::{Checker, Finding};
 use crate::storage::cleaner::tests::{batch, clean_within, committed, compacted, end_transaction};
 use crate::storage::config::LogConfig;

@@ -10,12 +10,13 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
+use ottla_wire::common::clock::ManualClock;
+use ottla_wire::common::histories;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+
 use super::gaps::replicated;
-use crate::common::clock::ManualClock;
-use crate::common::histories;
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::storage::checkpoint::{self, RECOVERY_POINT_CHECKPOINT};
 use crate::storage::config::{CleanupPolicy, LogConfig};
 use crate::storage::fs;

@@ -2,8 +2,9 @@
 //!
 //! Source: `ProducerAppendInfo`.
 
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::{BatchKind, BatchMetadata, CompletedTxn, EndTxnMarker, ProducerBatch, ProducerEntry};
-use crate::common::topic_partition::TopicPartition;
 use crate::storage::errors::AppendError;
 use crate::storage::log::AppendOrigin;
 use crate::storage::verification::Verification;

@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use crate::protocol::batch::{BATCH_OVERHEAD, BatchHeader, BatchView, ControlRecord, ControlRecordType};
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader, BatchView, ControlRecord, ControlRecordType};
+
 use crate::storage::producer_state::{BatchKind, EndTxnMarker, ProducerBatch};
 
 /// A batch on its way to the file. Its header is stamped; its records are not touched.

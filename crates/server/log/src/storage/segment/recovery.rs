@@ -5,8 +5,9 @@ use std::fs::File;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
+use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView, HEADER_SIZE_UP_TO_MAGIC};
+
 use super::{Boundary, Inner, Segment, end_txn_marker, producer_batch};
-use crate::protocol::batch::{BatchError, BatchHeader, BatchView, HEADER_SIZE_UP_TO_MAGIC};
 use crate::storage::epochs::LeaderEpochs;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;

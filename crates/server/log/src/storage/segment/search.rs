@@ -2,10 +2,11 @@
 
 use std::fs::File;
 
+use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView};
+
 use super::survey::{end_of, start_of};
 use super::walk::resume;
 use super::{Boundary, Inner, Position, Segment};
-use crate::protocol::batch::{BatchError, BatchHeader, BatchView};
 use crate::storage::damage::Damage;
 use crate::storage::epochs::LeaderEpochs;
 use crate::storage::errors::StorageError;

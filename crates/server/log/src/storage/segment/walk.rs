@@ -3,7 +3,8 @@
 
 use std::ops::Range;
 
-use crate::protocol::batch::{BATCH_OVERHEAD, BatchHeader, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD};
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader, HEADER_SIZE_UP_TO_MAGIC, LOG_OVERHEAD};
+
 use crate::storage::bad_blocks::block_at;
 use crate::storage::errors::StorageError;
 use crate::storage::padding::may_be_padding;

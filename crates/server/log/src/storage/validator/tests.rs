@@ -1,5 +1,6 @@
+use ottla_wire::protocol::batch::BatchViewMut;
+
 use super::*;
-use crate::protocol::batch::BatchViewMut;
 use crate::storage::config::{CleanupPolicy, CompressionType};
 use crate::storage::inflate::Inflaters;
 

@@ -4,11 +4,11 @@
 //! Differs: the log escapes line breaks in names, so one decision is always one line.
 
 use tracing::{Level, debug, info, trace};
+use ottla_wire::protocol::acls::AclOperation;
+use ottla_security::acl::{Decision, Resource};
 
 use crate::broker::node::loggers::AUTHORIZER;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::acls::AclOperation;
-use crate::security::acl::{Decision, Resource};
 
 /// When the answer to a question is logged above TRACE.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -10,19 +10,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use ottla_security::internal::why_network_is_inert;
+use ottla_wire::common::clock::Clock;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::{AccessControlEntry, MetadataImage};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::protocol::acls::{AclOperation, ResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_security::acl::{Authorizer, host_text};
 
 use super::audit::{self, Action, Logged};
 use crate::broker::net::complaints::Complaints;
 use crate::broker::request_context::{Principal, RequestContext};
-use crate::common::clock::Clock;
 use crate::controller::acls::acl_of;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::features::MetadataVersion;
-use crate::metadata::image::{AccessControlEntry, MetadataImage};
-use crate::metadata::publisher::Publisher;
-use crate::protocol::acls::{AclOperation, ResourceType};
-use crate::protocol::error_code::ErrorCode;
-use crate::security::acl::{Authorizer, host_text};
 
 /// The number of principals whose denials are counted apart.
 const MAX_COUNTED_PRINCIPALS: usize = 100;
@@ -166,8 +166,8 @@ impl Publisher for AccessControl {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::clock::SystemClock;
     use super::*;
-    use crate::common::clock::SystemClock;
 
     #[test]
     fn denials_of_too_many_principals_are_counted_together() {

@@ -1,10 +1,11 @@
 //! What a client learns from the four APIs that describe groups. It needs DESCRIBE on a group, and
 //! on every topic that the description names. Source: `KafkaApis.handleConsumerGroupDescribe`.
 
+use ottla_wire::protocol::acls::AclOperation::Describe;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+
 use super::{Access, Resource};
-use crate::protocol::acls::AclOperation::Describe;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
 
 /// A group in the response of one of these APIs.
 pub(crate) trait Description {

@@ -21,11 +21,12 @@ use std::sync::Arc;
 
 use self::audit::{Action, Logged};
 pub(crate) use self::control::{AccessControl, warn_of_inert_networks};
+use ottla_log::metadata::image::ConfigResourceType;
+use ottla_wire::protocol::acls::{AclOperation, ResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::request_context::RequestContext;
-use crate::metadata::image::ConfigResourceType;
-use crate::protocol::acls::{AclOperation, ResourceType};
-use crate::protocol::error_code::ErrorCode;
-pub(crate) use crate::security::acl::Resource;
+pub(crate) use ottla_security::acl::Resource;
 
 /// Returns whether a client may see the topic of this name.
 pub(crate) type TopicFilter = Arc<dyn Fn(&str) -> bool + Send + Sync>;

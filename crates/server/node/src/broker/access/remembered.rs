@@ -6,10 +6,10 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::protocol::acls::{AclOperation, ResourceType};
-use crate::protocol::error_code::ErrorCode;
-use crate::security::acl::Resource;
-use crate::security::principal::Principal;
+use ottla_wire::protocol::acls::{AclOperation, ResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_security::acl::Resource;
+use ottla_security::principal::Principal;
 
 /// The most memory for the topics of one connection. Further topics are decided each time.
 const MAX_BYTES: usize = 256 << 10;

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::security::acl::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, Authorizer, SUPER_USERS};
-use crate::security::principal::Principal;
-use crate::security::settings::{SettingError, Settings};
+use ottla_security::acl::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, Authorizer, SUPER_USERS};
+use ottla_security::principal::Principal;
+use ottla_security::settings::{SettingError, Settings};
 
 const CLASS_NAME: &str = "authorizer.class.name";
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";

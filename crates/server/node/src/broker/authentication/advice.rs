@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::scram::Mechanism;
+use ottla_log::metadata::image::ScramImage;
 
 use super::gate::Gate;
 use crate::broker::config::{BrokerConfig, Endpoint};
-use crate::common::scram::Mechanism;
-use crate::metadata::image::ScramImage;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// The log warns of a certificate from this many days before its end.

@@ -15,14 +15,14 @@ use ottla_security::internal::{check_gssapi, check_mechanisms};
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use tracing::{info, warn};
+use ottla_wire::common::clock::Clock;
+use ottla_security::settings::SettingError;
+use ottla_security::tls::{Link, ServerTls};
 
 use super::gate::check_principal_builder;
 use super::{Authentication, Gate, advice};
 use crate::broker::config::{BrokerConfig, DynamicConfig, Endpoint, Reconfigurable, is_reconfigurable};
 use crate::broker::net::ports::is_wildcard;
-use crate::common::clock::Clock;
-use crate::security::settings::SettingError;
-use crate::security::tls::{Link, ServerTls};
 
 /// How often the files of keys and certificates are read.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);

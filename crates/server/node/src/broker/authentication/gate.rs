@@ -7,11 +7,11 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
+use ottla_security::sasl::SaslServer;
+use ottla_security::settings::{SettingError, Settings};
+use ottla_security::tls::ServerTls;
 
 use crate::broker::config::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, connections_max_idle};
-use crate::security::sasl::SaslServer;
-use crate::security::settings::{SettingError, Settings};
-use crate::security::tls::ServerTls;
 
 const DEFAULT_FIRST_MESSAGE_MS: NonZero<u32> = NonZero::new(10_000).expect("it is not 0");
 

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use ottla_security::internal::{ListedAuthorities, listed_authorities, lost_list};
+use ottla_security::settings::SettingError;
+use ottla_log::storage::fs;
 
 use super::{Authentication, Gate};
 use crate::broker::config::BrokerConfig;
-use crate::security::settings::SettingError;
-use crate::storage::fs;
 
 /// Each line has a listener, `trusted` or `other` for whether its truststore has the authority, and
 /// the authority's name. Apache Kafka ignores the file.

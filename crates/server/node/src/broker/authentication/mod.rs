@@ -21,13 +21,14 @@ use tokio::sync::Notify;
 use tracing::warn;
 
 pub(crate) use self::gate::{Gate, Outcome};
+use ottla_log::metadata::image::{MetadataImage, ScramImage};
+use ottla_security::sasl::{SaslServer, Users};
+use ottla_security::settings::SettingError;
+use ottla_security::tls::ServerTls;
+
 use self::outgoing::Outgoing;
 use self::users::MetadataUsers;
 use super::config::{BrokerConfig, Endpoint, SecurityProtocol};
-use crate::metadata::image::{MetadataImage, ScramImage};
-use crate::security::sasl::{SaslServer, Users};
-use crate::security::settings::SettingError;
-use crate::security::tls::ServerTls;
 
 #[derive(Debug)]
 pub(crate) struct Authentication {

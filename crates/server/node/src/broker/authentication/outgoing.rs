@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use ottla_wire::internal::Collect;
 use tokio::sync::watch;
+use ottla_client::conn::Credentials;
+use ottla_client::nodes::NodeCredentials;
+use ottla_security::settings::SettingError;
 
 use crate::broker::config::BrokerConfig;
-use crate::client::conn::Credentials;
-use crate::client::nodes::NodeCredentials;
-use crate::security::settings::SettingError;
 
 type Loaded = Result<Credentials, SettingError>;
 

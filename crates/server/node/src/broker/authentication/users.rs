@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use crate::common::scram::Mechanism;
-use crate::metadata::image::{MetadataImage, ScramImage};
-use crate::security::principal::Principal;
-use crate::security::sasl::{ScramUser, TokenUser, Users};
+use ottla_wire::common::scram::Mechanism;
+use ottla_log::metadata::image::{MetadataImage, ScramImage};
+use ottla_security::principal::Principal;
+use ottla_security::sasl::{ScramUser, TokenUser, Users};
 
 pub(super) struct MetadataUsers<'a> {
     pub(super) image: Arc<MetadataImage>,

@@ -8,11 +8,11 @@ use ottla_tiered_storage::backup::cluster::Backup;
 use ottla_tiered_storage::backup::partition::Reading;
 use ottla_tiered_storage::backup::topic::{self, Prepare, Progress};
 use ottla_tiered_storage::backup::{Store, replicas};
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::storage::log::Log;
 
 use crate::broker::context::Broker;
 use crate::broker::tasks::{boxed, spawn_blocking};
-use crate::common::uuid::Uuid;
-use crate::storage::log::Log;
 
 /// Begins the work unless it is under way or done, and says how far it is.
 pub(crate) fn prepare(broker: &Arc<Broker>, request: Prepare) -> Progress {

@@ -13,13 +13,13 @@ use ottla_tiered_storage::{RemoteStorage, marker};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::log::Log;
 
 use super::rounds::{Rounds, is_compacted, position};
 use crate::broker::context::Broker;
 use crate::broker::tasks::spawn_blocking;
-use crate::metadata::image::MetadataImage;
 use crate::replication::partition::Partition;
-use crate::storage::log::Log;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const OWNER_CHECKS: u32 = 8;

@@ -10,22 +10,22 @@ use ottla_tiered_storage::backup::{Store, logs, retention};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_wire::protocol::messages::ConfigRecord;
+use ottla_log::storage::log::Log;
 
 use super::state::{Backups, Part};
 use crate::broker::config::may_be_secret;
 use crate::broker::context::Broker;
 use crate::broker::tasks::{boxed, spawn_blocking};
 use crate::broker::tiering::Tiering;
-use crate::common::topic_name;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::controller::schema_validation::SCHEMAS_TOPIC;
 use crate::controller::validation_backup;
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
-use crate::protocol::messages::ConfigRecord;
 use crate::replication::partition::Partition;
 use crate::replication::tier::is_tiered;
-use crate::storage::log::Log;
 
 /// The least time between two backups of the metadata while topics come and go.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -9,10 +9,10 @@ use ottla_tiered_storage::report::BackupReport;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 
 use crate::broker::config::{BackupConfig, BrokerConfig};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 
 /// The longest that DeleteRecords waits for the bucket.
 const POSITIONS_PATIENCE: Duration = Duration::from_secs(5);

@@ -8,10 +8,10 @@ use std::time::Duration;
 use ottla_balance::Name;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::poll::{Answer, Order, Poll, Report};
-use crate::metadata::image::MetadataImage;
-use crate::protocol::error_code::ErrorCode;
 
 /// A poll is answered well before its broker would give the connection up.
 const HOLD: Duration = Duration::from_secs(20);

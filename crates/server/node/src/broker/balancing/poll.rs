@@ -7,10 +7,9 @@
 
 use bytes::Bytes;
 use ottla_balance::Name;
-
-use crate::protocol::codec::{DecodeError, EncodeError, Reader, TaggedField, TaggedFields, Writer};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, TaggedField, TaggedFields, Writer};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
 /// A layout may grow at its end. Any other change needs another tag.
 const TAG: u32 = 10_020;
@@ -209,8 +208,8 @@ impl Directory {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::random::Random;
     use super::*;
-    use crate::common::random::Random;
 
     #[test]
     fn a_report_comes_back_whole_and_a_damaged_one_never_panics() {

@@ -10,6 +10,11 @@ use ottla_balance::marks::DIRECTORY;
 use ottla_log::internal::Stall;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::fs;
+use ottla_log::storage::log::Log;
+use ottla_log::storage::log_dirs::LogDir;
 
 use super::poll::{Answer, Directory, Order, Poll, Replica, Report};
 use crate::broker::config::balancer::comparison_rate;
@@ -17,11 +22,6 @@ use crate::broker::context::Broker;
 use crate::broker::controller_link::link::QuorumLeader;
 use crate::broker::handlers::{alter_replica_log_dirs, describe_log_dirs};
 use crate::broker::tasks::spawn_blocking;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
-use crate::storage::fs;
-use crate::storage::log::Log;
-use crate::storage::log_dirs::LogDir;
 
 const RETRY: Duration = Duration::from_secs(1);
 /// How long an order waits for the metadata that it has overtaken. The report is still in time after that.

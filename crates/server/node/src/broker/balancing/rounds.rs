@@ -12,6 +12,9 @@ use indicatif::HumanBytes;
 use ottla_balance::{Balancer, Meter, Mode, Move, Name, Round, Timers};
 use tokio::time::{sleep, timeout};
 use tracing::error;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{BrokerRegistration, MetadataImage};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::journal::Journal;
 use super::poll::{Directory, Report};
@@ -21,10 +24,7 @@ use super::throttles::{self, Needs};
 use crate::broker::config::balancer::{BalancerConfig, stored_bits};
 use crate::broker::context::Node;
 use crate::broker::tasks::{is_stopping, spawn_blocking};
-use crate::common::uuid::Uuid;
 use crate::controller::balancer::{BalancerOutcome, BalancerStep, Reassignment, StoredSettings, Throttles, stored_settings};
-use crate::metadata::image::{BrokerRegistration, MetadataImage};
-use crate::protocol::error_code::ErrorCode;
 
 /// The time after a round that has begun moves. A change of leaders ends in the next round.
 const SHORT_PAUSE: Duration = Duration::from_millis(200);

@@ -12,12 +12,12 @@ use ottla_balance::json::{of_hindrance, of_move};
 use ottla_balance::{Cause, Hindrance, Mode, Move, Reason, Trouble};
 use ottla_service::exposition::{Exposition, Labels};
 use serde_json::{Value, json};
+use ottla_log::metadata::config::ConfigError;
+use ottla_log::metadata::image::MetadataImage;
 
 use crate::broker::config::BrokerConfig;
 use crate::broker::config::balancer::{BalancerConfig, misspelt};
 use crate::controller::balancer::stored_settings;
-use crate::metadata::config::ConfigError;
-use crate::metadata::image::MetadataImage;
 
 /// The most planned moves that are listed, and the most that have ended.
 pub(super) const LISTED: usize = 100;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use ottla_balance::marks::{self, FOLLOWER, LISTS, OF_CONTROLLER};
 use ottla_balance::{Broker, Cause, Cluster, Directory, Meter, Name, Partition, Stored};
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 
 use super::poll::{self, Report};
 use crate::broker::config::balancer::BalancerConfig;
 use crate::controller::balancer::before_and_after;
 use crate::controller::directories::is_cordoned;
-use crate::metadata::image::{ConfigResource, MetadataImage};
 
 /// The brokers that move each partition between their directories.
 type Shifts<'a> = BTreeMap<(&'a str, i32), Vec<i32>>;

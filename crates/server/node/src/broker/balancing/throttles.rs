@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::Move;
 use ottla_balance::marks::{self, DIRECTORY, LISTS, OF_CONTROLLER, SIDES, Side};
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 
 use super::poll::Report;
 use crate::controller::balancer::Throttles;
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 
 /// What stands before the broker in the entry for a move between its directories.
 const OF_SHIFT: &str = "0";

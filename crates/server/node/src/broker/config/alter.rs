@@ -10,15 +10,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::Collect;
+use ottla_log::metadata::config::{self, ConfigError, ConfigType, DefaultValue};
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_wire::protocol::acls::AclOperation::{AlterConfigs, ClusterAction};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{DynamicConfig, references};
 use crate::broker::access::{Access, Resource};
 use crate::broker::node::loggers;
 use crate::broker::request_context::{ListenerKind, RequestContext};
-use crate::metadata::config::{self, ConfigError, ConfigType, DefaultValue};
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
-use crate::protocol::acls::AclOperation::{AlterConfigs, ClusterAction};
-use crate::protocol::error_code::ErrorCode;
 
 type Properties = BTreeMap<String, String>;
 
@@ -293,11 +293,12 @@ pub(crate) fn alter_loggers(alteration: &Alteration<'_>) {
 mod tests {
     use std::sync::Arc;
 
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_wire::protocol::messages::ConfigRecord;
+
     use super::super::BrokerConfig;
     use super::*;
-    use crate::metadata::delta::MetadataDelta;
-    use crate::metadata::image::Provenance;
-    use crate::protocol::messages::ConfigRecord;
 
     fn verdict(resource: (i8, &str), changes: &[(&str, i8, Option<&str>)]) -> Option<(ErrorCode, String)> {
         let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));

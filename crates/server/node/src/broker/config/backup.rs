@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::common::pattern::Pattern;
-use crate::metadata::config::ConfigError;
+use ottla_wire::common::pattern::Pattern;
+use ottla_log::metadata::config::ConfigError;
 
 const ENABLE: &str = "remote.backup.enable";
 const INTERVAL_MS: &str = "remote.backup.interval.ms";

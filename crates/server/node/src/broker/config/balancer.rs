@@ -6,13 +6,13 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ottla_balance::{DiskLimit, Mode, Rules, Timers, excluded_topics};
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::suggest;
 
-use crate::common::pattern::Pattern;
-use crate::common::suggest;
 use crate::controller::balancer::{StoredSettings, stored_settings};
 pub(super) use crate::controller::config_names::BALANCER_CONFIGS as NAMES;
-use crate::metadata::config::ConfigError;
-use crate::metadata::image::{ConfigResource, MetadataImage};
+use ottla_log::metadata::config::ConfigError;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 
 type Properties = BTreeMap<String, String>;
 

@@ -5,19 +5,20 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::topic_name;
+use ottla_log::metadata::config::{self, ConfigType, ConfigValue, DefaultValue, Definition, UpdateMode, synonyms};
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_wire::protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym};
+
 use super::DynamicConfig;
 use super::dynamic::Snapshot;
 use crate::broker::node::loggers;
-use crate::common::topic_name;
 use crate::controller::config_source::{
     CLIENT_METRICS, DEFAULT, DYNAMIC_BROKER, DYNAMIC_BROKER_LOGGER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, GROUP, STATIC_BROKER,
 };
 use crate::controller::validation_backup;
-use crate::metadata::config::{self, ConfigType, ConfigValue, DefaultValue, Definition, UpdateMode, synonyms};
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use crate::protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym};
 
 type Properties = BTreeMap<String, String>;
 
@@ -269,13 +270,14 @@ fn normalised(definition: &Definition, text: &str) -> String {
 mod tests {
     use std::sync::Arc;
 
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::protocol::messages::{ConfigRecord, TopicRecord};
+
     use super::super::BrokerConfig;
     use super::*;
-    use crate::common::uuid::Uuid;
-    use crate::metadata::delta::MetadataDelta;
-    use crate::metadata::image::Provenance;
-    use crate::metadata::record::MetadataRecord;
-    use crate::protocol::messages::{ConfigRecord, TopicRecord};
 
     // The output of `kafka-configs --describe --all` from Kafka 4.4.
     const BROKER: &str = include_str!("../../../../../../tests/golden/configs/broker.txt");

@@ -17,17 +17,17 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use ottla_log::internal::unapplied::{FALL_BACK, PROVIDERS, is_reference};
 use ottla_wire::internal::Collect;
 use tokio::sync::watch;
+use ottla_wire::common::properties::BEYOND_KAFKA;
+use ottla_log::metadata::config::{self, ConfigError, UpdateMode, synonyms};
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::storage::config::LogConfig;
 
 use super::mentions::Mentions;
 use super::references::{self, resolved};
 use super::{BrokerConfig, Endpoint, stand_ins};
 use crate::broker::access::settings::OF_AUTHORIZER;
-use crate::common::properties::BEYOND_KAFKA;
-use crate::metadata::config::{self, ConfigError, UpdateMode, synonyms};
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
-use crate::metadata::publisher::Publisher;
-use crate::storage::config::LogConfig;
 
 type Properties = BTreeMap<String, String>;
 
@@ -518,10 +518,10 @@ fn applicable(name: &str, text: &str, configs: &Properties, per_broker: bool, no
 
 #[cfg(test)]
 mod tests {
+    use ottla_log::metadata::image::Provenance;
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::protocol::messages::ConfigRecord;
     use super::*;
-    use crate::metadata::image::Provenance;
-    use crate::metadata::record::MetadataRecord;
-    use crate::protocol::messages::ConfigRecord;
 
     fn node(pairs: &[(&str, &str)]) -> DynamicConfig {
         let properties = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();

@@ -4,7 +4,7 @@
 
 use ottla_wire::internal::address::{Brackets, has_host_characters, split_host_port};
 
-pub use crate::security::security_protocol::SecurityProtocol;
+pub use ottla_security::security_protocol::SecurityProtocol;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {

@@ -2,7 +2,7 @@
 //!
 //! Sources: `GroupCoordinatorConfig`, `ShareGroupConfig`.
 
-use crate::metadata::config::{ConfigError, ConfigValue, ConfigValues};
+use ottla_log::metadata::config::{ConfigError, ConfigValue, ConfigValues};
 
 /// Refuses a default that is below its minimum or above its maximum.
 pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {

@@ -8,10 +8,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ottla_wire::internal::Collect;
+use ottla_log::metadata::config::{ConfigError, ConfigValue, ConfigValues};
 
 use super::endpoint::split;
 use super::{BrokerConfig, Endpoint, SecurityProtocol};
-use crate::metadata::config::{ConfigError, ConfigValue, ConfigValues};
 
 /// The security protocol of each listener, by the listener's name in upper case.
 pub(super) type Protocols = BTreeMap<String, SecurityProtocol>;

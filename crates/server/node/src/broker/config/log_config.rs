@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_log::internal::tier::TierConfig;
+use ottla_log::metadata::config::{self, ConfigValue, ConfigValues};
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_log::storage::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 
 use super::{BrokerConfig, stand_ins};
-use crate::metadata::config::{self, ConfigValue, ConfigValues};
-use crate::metadata::image::{ConfigResource, MetadataImage};
-use crate::storage::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 
 pub(super) const SKIP_UPLOADED: &str = "follower.fetch.last.tiered.offset.enable";
 

@@ -5,11 +5,11 @@ use std::sync::{Mutex, PoisonError};
 
 use ottla_log::internal::unapplied;
 use ottla_wire::internal::Collect;
+use ottla_log::metadata::config;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 
 use super::{BrokerConfig, stand_ins};
 use crate::controller::validation_backup;
-use crate::metadata::config;
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 
 /// What the log has said already.
 #[derive(Debug, Default)]

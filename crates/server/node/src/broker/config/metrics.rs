@@ -2,10 +2,11 @@
 //!
 //! Invariant: a setting that is meant to guard the endpoint guards it, or the node does not start.
 
+use ottla_log::metadata::config::variables;
+use ottla_security::secret::Secret;
+use ottla_security::settings::Settings;
+
 use super::{BrokerConfig, METRICS_LISTENER};
-use crate::metadata::config::variables;
-use crate::security::secret::Secret;
-use crate::security::settings::Settings;
 
 const USERNAME: &str = "metrics.username";
 pub(super) const PASSWORD: &str = "metrics.password";

@@ -43,14 +43,15 @@ pub use schema::NodeConfigSchema;
 pub(crate) use scrub::ScrubConfig;
 pub(crate) use structured::connection_overrides;
 
+use ottla_wire::common::properties::BEYOND_KAFKA;
+use ottla_wire::common::{config_providers, suggest};
+use ottla_log::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, directory_names, variables};
+use ottla_security::acl::Authorizer;
+use ottla_security::settings::Settings;
+use ottla_log::storage::config::LogConfig;
+
 use crate::broker::access::settings as access_settings;
-use crate::common::properties::BEYOND_KAFKA;
-use crate::common::{config_providers, suggest};
 use crate::controller::topic_policy::{self, TopicPolicy};
-use crate::metadata::config::{self, ConfigError, ConfigValue, ConfigValues, Definition, directory_names, variables};
-use crate::security::acl::Authorizer;
-use crate::security::settings::Settings;
-use crate::storage::config::LogConfig;
 
 /// The config that enables the endpoint for metrics, as `[https://]HOST:PORT`. Kafka does not have
 /// this config, and treats it as one of a plug-in.

@@ -5,9 +5,10 @@
 //! the others. Nodes often share a file, so the settings of a listener that only
 //! `listener.security.protocol.map` knows are never refused.
 
+use ottla_wire::common::suggest;
+use ottla_log::metadata::config::{self, ConfigError, variables};
+
 use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, is_known};
-use crate::common::suggest;
-use crate::metadata::config::{self, ConfigError, variables};
 
 /// Without it, the whole realm gets in, and `kafka/ANYTHING` is the user `kafka`.
 const KERBEROS_RULES: &str = "sasl.kerberos.principal.to.local.rules";

@@ -11,10 +11,10 @@ use std::path::Path;
 
 use ottla_log::internal::unapplied::PROVIDERS;
 use ottla_wire::internal::Collect;
+use ottla_wire::common::config_providers;
+use ottla_log::metadata::config::{ConfigError, ConfigType};
 
 use super::{BrokerConfig, definition, is_secret};
-use crate::common::config_providers;
-use crate::metadata::config::{ConfigError, ConfigType};
 
 type Properties = BTreeMap<String, String>;
 /// The settings of each provider, such as `class`, by its name.

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::topic_name;
+use ottla_log::metadata::config::{self, ConfigDef, ConfigError, ConfigType, DefaultValue, Definition, rules, synonyms};
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
+use ottla_log::metadata::schema::{ConfigSchema, EffectiveConfig, InvalidConfig};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::DynamicConfig;
 use super::dynamic::is_static;
-use crate::common::topic_name;
 use crate::controller::config_source::{DEFAULT, DYNAMIC_BROKER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, STATIC_BROKER};
-use crate::metadata::config::{self, ConfigDef, ConfigError, ConfigType, DefaultValue, Definition, rules, synonyms};
-use crate::metadata::image::{ConfigResource, ConfigResourceType};
-use crate::metadata::schema::{ConfigSchema, EffectiveConfig, InvalidConfig};
-use crate::protocol::error_code::ErrorCode;
 
 type Properties = BTreeMap<String, String>;
 

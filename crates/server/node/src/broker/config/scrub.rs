@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::metadata::config::ConfigError;
+use ottla_log::metadata::config::ConfigError;
 
 const INTERVAL_MS: &str = "log.scrub.interval.ms";
 const BYTES_PER_SECOND: &str = "log.scrub.io.max.bytes.per.second";

@@ -2,7 +2,7 @@
 //!
 //! Differs: Kafka falls back to the next default, which may delete records that the config keeps.
 
-use crate::metadata::config::{self, ConfigValue, Definition};
+use ottla_log::metadata::config::{self, ConfigValue, Definition};
 
 /// Returns the cautious value of a topic config, if it has one.
 pub(super) fn of_topic_config(name: &str) -> Option<&'static str> {

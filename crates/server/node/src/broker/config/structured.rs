@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
 
+use ottla_log::metadata::config::{self, ConfigError, ConfigType};
+
 use super::{BrokerConfig, definition};
-use crate::metadata::config::{self, ConfigError, ConfigType};
 
 const OVERRIDES: &str = "max.connections.per.ip.overrides";
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_tiered_storage::RemoteStorage;
+use ottla_client::conn::Credentials;
 
 use super::{BrokerConfig, SecurityProtocol};
-use crate::client::conn::Credentials;
 
 const TOPIC_BASED: &str = "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager";
 /// One client stands for Kafka's three. A later prefix overrides an earlier one.

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::ControllerRegistrationRequest;
 
 use crate::broker::context::Node;
 use crate::broker::tasks::is_stopping;
-use crate::metadata::features::MetadataVersion;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::ControllerRegistrationRequest;
 
 /// The pause after the first failed attempt. It doubles up to the longest one.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);

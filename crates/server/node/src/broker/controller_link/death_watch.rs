@@ -20,14 +20,14 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
+use ottla_log::metadata::image::{BrokerRegistration, Endpoint, MetadataImage};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::broker::config::DEATH_WATCH_ENABLE;
 use crate::broker::context::Node;
 use crate::broker::quorum::{Address, QuorumLeader};
 use crate::broker::tasks::is_stopping;
 use crate::controller::operation::EndedBroker;
-use crate::metadata::image::{BrokerRegistration, Endpoint, MetadataImage};
-use crate::protocol::error_code::ErrorCode;
 
 /// How long a broker may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

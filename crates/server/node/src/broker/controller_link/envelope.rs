@@ -6,13 +6,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::codec::{EncodeError, Message, Reader, Request, Writer};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::{Frame, decode_response_header, encode_request};
+use ottla_wire::protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};
 
 use crate::broker::request_context::{Peer, Principal, RequestContext};
-use crate::protocol::api_key::Api;
-use crate::protocol::codec::{EncodeError, Message, Reader, Request, Writer};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::frame::{Frame, decode_response_header, encode_request};
-use crate::protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};
 
 /// The version of the principal's serialized form.
 const PRINCIPAL_VERSION: i16 = 0;

@@ -16,17 +16,17 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::BrokerHeartbeatRequest;
 
 use super::news::{News, Place};
 use crate::broker::config::BrokerConfig;
 use crate::broker::quorum::{BrokerOptions, ControllerHandle, QuorumLeader};
 use crate::broker::tasks::boxed;
-use crate::common::uuid::Uuid;
 use crate::controller::operation::EndedBroker;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::BrokerHeartbeatRequest;
 
 /// How long to wait before the next attempt to register.
 const REGISTRATION_PAUSE: Duration = Duration::from_millis(500);

@@ -13,19 +13,19 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use ottla_client::conn::{Connection, ConnectionOptions, RequestError};
+use ottla_client::nodes::{NodeConnections, NodeError, Purpose};
+use ottla_client::troubles::Troubles;
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::codec::{Message, Request, VersionRange};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
 
 use super::envelope;
 use super::patience::Patience;
 use crate::broker::request_context::{ListenerKind, RequestContext};
-use crate::client::conn::{Connection, ConnectionOptions, RequestError};
-use crate::client::nodes::{NodeConnections, NodeError, Purpose};
-use crate::client::troubles::Troubles;
-use crate::common::topic_name::CLUSTER_METADATA;
 use crate::controller::refusal::Refuse;
-use crate::protocol::api_key::Api;
-use crate::protocol::codec::{Message, Request, VersionRange};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
 
 /// How long a request without a time limit of its own is tried. Source: `BrokerServer`.
 const TIME_LIMIT: Duration = Duration::from_secs(60);

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::codec::{Reader, Request};
+use ottla_wire::protocol::frame::{decode_request_header, encode_response};
+use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
+use ottla_wire::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
 
 use super::link::QuorumLeader;
-use crate::protocol::api_key::Api;
-use crate::protocol::codec::{Reader, Request};
-use crate::protocol::frame::{decode_request_header, encode_response};
-use crate::protocol::messages::api_versions_response::ApiVersion;
-use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
 
 /// One request. If nothing answers it, the connection ends.
 pub(crate) struct Asked {

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::{BrokerRegistration, Endpoint, MetadataImage};
+use ottla_wire::protocol::messages::AssignReplicasToDirsRequest;
+use ottla_wire::protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+
 use crate::broker::controller_link::link::QuorumLeader;
-use crate::common::uuid::Uuid;
 use crate::controller::brokers::serves;
-use crate::metadata::features::MetadataVersion;
-use crate::metadata::image::{BrokerRegistration, Endpoint, MetadataImage};
-use crate::protocol::messages::AssignReplicasToDirsRequest;
-use crate::protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 
 /// What the controller waits to hear from this broker. A change of it is reported at once.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,9 +110,10 @@ pub(crate) fn directories_request((broker_id, broker_epoch): (i32, i64), replica
 mod tests {
     use std::sync::Arc;
 
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
+
     use super::*;
-    use crate::metadata::delta::MetadataDelta;
-    use crate::protocol::messages::{PartitionRecord, TopicRecord};
 
     #[test]
     fn a_replica_on_another_disk_is_reported() {

@@ -3,6 +3,19 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::Provenance;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{Message, Reader};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::{decode_request_header, encode_response};
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use ottla_wire::protocol::messages::create_topics_response::CreatableTopicResult;
+use ottla_wire::protocol::messages::*;
 
 use super::envelope;
 use super::lifecycle::{Lifecycle, LifecycleOptions};
@@ -11,19 +24,6 @@ use super::mock::{Asked, Mock};
 use crate::broker::dispatch;
 use crate::broker::quorum::{BrokerOptions, ControllerHandle};
 use crate::broker::request_context::{ListenerKind, Principal, RequestContext, Waited};
-use crate::common::uuid::Uuid;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::Provenance;
-use crate::metadata::publisher::Publisher;
-use crate::metadata::record::MetadataRecord;
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::codec::{Message, Reader};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::frame::{decode_request_header, encode_response};
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::create_topics_response::CreatableTopicResult;
-use crate::protocol::messages::*;
 
 /// Node 1, whose active controller is another node.
 struct Node {

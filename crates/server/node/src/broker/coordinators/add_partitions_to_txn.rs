@@ -4,16 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic, with_each};
+use ottla_coordinator::transaction::ProducerIdAndEpoch;
+use ottla_coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use ottla_wire::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+
 use super::transaction::TransactionCoordinator;
 use crate::broker::inter_broker::batches::{BatchedCall, Batches};
 use crate::broker::inter_broker::{InterBroker, Leader};
-use crate::common::topic_name;
-use crate::common::topic_partition::{TopicPartition, by_topic, with_each};
-use crate::coordinator::transaction::ProducerIdAndEpoch;
-use crate::coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
-use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 /// An error code for each partition.
 type Results = Vec<(TopicPartition, ErrorCode)>;
@@ -123,10 +124,8 @@ impl BatchedCall for AddPartitions {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::add_partitions_to_txn_response::{AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult};
     use super::*;
-    use crate::protocol::messages::add_partitions_to_txn_response::{
-        AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
-    };
 
     fn call(transactional_id: &str) -> AddPartitions {
         AddPartitions {

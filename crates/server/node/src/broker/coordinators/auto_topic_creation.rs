@@ -11,17 +11,17 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tracing::{info, warn};
+use ottla_wire::common::topic_name;
+use ottla_wire::protocol::acls::AclOperation::Create;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_wire::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::broker::access::Resource;
 use crate::broker::config::BrokerConfig;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::tasks::{boxed, is_stopping};
-use crate::common::topic_name;
-use crate::protocol::acls::AclOperation::Create;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 /// Asks for the controller's default number of partitions or replicas.
 const NONE: i16 = -1;

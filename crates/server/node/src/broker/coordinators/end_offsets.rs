@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use ottla_log::storage::log::LATEST_TIMESTAMP;
 
 use crate::broker::inter_broker::{InterBroker, Leader};
 use crate::broker::tasks::boxed;
-use crate::common::topic_partition::{TopicPartition, by_topic};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::replication::replicas::Replicas;
-use crate::storage::log::LATEST_TIMESTAMP;
 
 /// Each partition with its high watermark.
 pub(crate) type EndOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
@@ -78,8 +78,8 @@ fn ends_of(partitions: Vec<TopicPartition>, response: Result<ListOffsetsResponse
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
     use super::*;
-    use crate::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 
     #[test]
     fn partitions_without_an_answer_have_an_error() {

@@ -10,46 +10,40 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_coordinator::group::config::{Bounded, GroupCoordinatorConfig, MigrationPolicy};
+use ottla_coordinator::group::consumer::{RegexResolution, resolve_regexes};
+use ottla_coordinator::group::modern::assignor;
+use ottla_coordinator::group::modern::topics::TopicsDelta;
+use ottla_coordinator::group::streams::{StreamsError, StreamsHeartbeatAnswer, validate_streams_group_heartbeat};
+use ottla_coordinator::group::{ClientContext, GroupShard, GroupType, ParkedResponse, validate_consumer_group_heartbeat, validate_join_group};
+use ottla_coordinator::internal::{StreamsSettings, describe_group, describe_streams_group, list_groups, update_topology_description};
+use ottla_coordinator::java_hash;
+use ottla_coordinator::runtime::{Effects, Runtime, TransactionMarker, TransactionalProducer};
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::features;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::consumer_group_describe_response::DescribedGroup as ConsumerDescribedGroup;
+use ottla_wire::protocol::messages::delete_groups_response::DeletableGroupResult;
+use ottla_wire::protocol::messages::describe_groups_response::DescribedGroup;
+use ottla_wire::protocol::messages::list_groups_response::ListedGroup;
+use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_wire::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use ottla_wire::protocol::messages::streams_group_describe_response::DescribedGroup as StreamsDescribedGroup;
+use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+
 use super::log::CoordinatorLog;
 use crate::broker::access::TopicFilter;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
 use crate::broker::request_context::RequestContext;
 use crate::broker::side_by_side::side_by_side;
 use crate::broker::tasks::boxed;
-use crate::common::clock::Clock;
-use crate::common::random::Random;
-use crate::common::topic_name;
-use crate::common::uuid::Uuid;
-use crate::coordinator::group::config::{Bounded, GroupCoordinatorConfig, MigrationPolicy};
-use crate::coordinator::group::consumer::{RegexResolution, resolve_regexes};
-use crate::coordinator::group::modern::assignor;
-use crate::coordinator::group::modern::topics::TopicsDelta;
-use crate::coordinator::group::streams::{StreamsError, StreamsHeartbeatAnswer, validate_streams_group_heartbeat};
-use crate::coordinator::group::{
-    ClientContext, GroupShard, GroupType, ParkedResponse, validate_consumer_group_heartbeat, validate_join_group,
-};
-use crate::coordinator::internal::{StreamsSettings, describe_group, describe_streams_group, list_groups, update_topology_description};
-use crate::coordinator::java_hash;
-use crate::coordinator::runtime::{Effects, Runtime, TransactionMarker, TransactionalProducer};
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::features;
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
-use crate::metadata::publisher::Publisher;
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::consumer_group_describe_response::DescribedGroup as ConsumerDescribedGroup;
-use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
-use crate::protocol::messages::describe_groups_response::DescribedGroup;
-use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use crate::protocol::messages::streams_group_describe_response::DescribedGroup as StreamsDescribedGroup;
-use crate::protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
-    LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
-    StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest, SyncGroupRequest, SyncGroupResponse,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
-};
 use crate::replication::replicas::Replicas;
 
 /// How long an answer waits if a member has changed its subscription and the answer changes its

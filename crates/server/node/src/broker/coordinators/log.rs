@@ -1,4 +1,4 @@
-//! Connects a coordinator's [`Runtime`](crate::coordinator::runtime::Runtime) with the partitions
+//! Connects a coordinator's [`Runtime`](ottla_coordinator::runtime::Runtime) with the partitions
 //! of its internal topic: the runtime appends records to them and loads its state from them.
 //! Source: `CoordinatorLoaderImpl`, `CoordinatorPartitionWriter`.
 
@@ -6,16 +6,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_coordinator::runtime::{LogEntry, PartitionLoader, PartitionWriter, TransactionMarker, TransactionalProducer};
+use ottla_wire::protocol::batch::{BatchBuilder, Batches, ControlRecord, ControlRecordType};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::log::{AppendOrigin, AppendTransaction, FetchIsolation, LeaderAppend, Log, VerificationGuard};
 
-use crate::common::clock::Clock;
-use crate::common::topic_partition::TopicPartition;
-use crate::coordinator::runtime::{LogEntry, PartitionLoader, PartitionWriter, TransactionMarker, TransactionalProducer};
-use crate::protocol::batch::{BatchBuilder, Batches, ControlRecord, ControlRecordType};
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::partition::Partition;
 use crate::replication::replicas::Replicas;
-use crate::storage::log::{AppendOrigin, AppendTransaction, FetchIsolation, LeaderAppend, Log, VerificationGuard};
 
 /// The log of one coordinator: an internal topic.
 pub(crate) struct CoordinatorLog {
@@ -194,9 +194,9 @@ fn visit_batches(bytes: &[u8], range: Range<i64>, visit: &mut dyn FnMut(LogEntry
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::batch::BatchBuilder;
+    use ottla_wire::protocol::compression::Compression;
     use super::*;
-    use crate::protocol::batch::BatchBuilder;
-    use crate::protocol::compression::Compression;
 
     const END: i64 = 9;
 

@@ -11,22 +11,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic, with_each};
+use ottla_coordinator::runtime::TransactionMarker;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use ottla_wire::protocol::messages::write_txn_markers_response::WritableTxnMarkerPartitionResult;
+use ottla_wire::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use ottla_log::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend};
 
 use super::group::GroupCoordinator;
 use super::log::marker_batch;
 use crate::broker::inter_broker::InterBroker;
 use crate::broker::inter_broker::batches::{BatchedCall, Batches};
-use crate::common::clock::Clock;
-use crate::common::topic_name;
-use crate::common::topic_partition::{TopicPartition, by_topic, with_each};
-use crate::coordinator::runtime::TransactionMarker;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use crate::protocol::messages::write_txn_markers_response::WritableTxnMarkerPartitionResult;
-use crate::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use crate::replication::partition::Partition;
 use crate::replication::replicas::Replicas;
-use crate::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend};
 
 /// An error code for each partition of a marker.
 pub(crate) type MarkerResults = Vec<(TopicPartition, ErrorCode)>;
@@ -186,9 +186,9 @@ impl BatchedCall for SentMarker {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::write_txn_markers_response::{WritableTxnMarkerResult, WritableTxnMarkerTopicResult};
     use super::*;
     use crate::broker::inter_broker::mock::{Mock, PEER};
-    use crate::protocol::messages::write_txn_markers_response::{WritableTxnMarkerResult, WritableTxnMarkerTopicResult};
 
     #[tokio::test]
     async fn a_marker_reaches_another_broker() {

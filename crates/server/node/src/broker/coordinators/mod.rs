@@ -1,4 +1,4 @@
-//! The coordinators of this broker. [`crate::coordinator`] decides, and the files here run it on
+//! The coordinators of this broker. [`ottla_coordinator`] decides, and the files here run it on
 //! the partitions that this broker leads.
 //!
 //! [`group`], [`transaction`] and [`share`] each follow the metadata, load the state of a partition

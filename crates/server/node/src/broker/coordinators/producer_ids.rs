@@ -11,10 +11,10 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::AllocateProducerIdsRequest;
 
 use crate::broker::quorum::ControllerHandle;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::AllocateProducerIdsRequest;
 
 /// The next block is fetched when fewer ids are left, which is a tenth of the controller's blocks.
 const RESERVE: i64 = 100;

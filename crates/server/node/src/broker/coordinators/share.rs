@@ -14,25 +14,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_coordinator::runtime::{Effects, Runtime};
+use ottla_coordinator::share::{ReadState, ShareCoordinatorConfig, SharePartitionKey, ShareShard, ShareStateError, StateSummary, WriteState};
+use ottla_coordinator::timers::Now;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::log::CoordinatorLog;
 use crate::broker::config::BrokerConfig;
 use crate::broker::tasks::boxed;
-use crate::common::clock::Clock;
-use crate::common::topic_name;
-use crate::common::uuid::Uuid;
-use crate::coordinator::runtime::{Effects, Runtime};
-use crate::coordinator::share::{
-    ReadState, ShareCoordinatorConfig, SharePartitionKey, ShareShard, ShareStateError, StateSummary, WriteState,
-};
-use crate::coordinator::timers::Now;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::publisher::Publisher;
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::replicas::Replicas;
 
-type Answer<T> = Result<(T, crate::coordinator::share::Effects), ShareStateError>;
+type Answer<T> = Result<(T, ottla_coordinator::share::Effects), ShareStateError>;
 
 /// The share coordinator. The parts of the broker share it in an `Arc`.
 pub(crate) struct ShareCoordinator {

@@ -7,18 +7,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::common::topic_name;
+use ottla_coordinator::share::{ReadState, SharePartitionKey, ShareStateError, StateSummary, WriteState};
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest, delete_share_group_state_request as delete, initialize_share_group_state_request as initialize, read_share_group_state_request as read, read_share_group_state_summary_request as summary, write_share_group_state_request as write};
+use ottla_wire::internal::Backoff;
+
 use super::share::ShareCoordinator;
 use crate::broker::inter_broker::{InterBroker, Leader};
-use crate::common::topic_name;
-use crate::coordinator::share::{ReadState, SharePartitionKey, ShareStateError, StateSummary, WriteState};
-use crate::protocol::codec::Request;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{
-    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest,
-    WriteShareGroupStateRequest, delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
-    read_share_group_state_request as read, read_share_group_state_summary_request as summary, write_share_group_state_request as write,
-};
-use ottla_wire::internal::Backoff;
 
 /// The first pause between two attempts. Each later one is twice as long.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::MAX);

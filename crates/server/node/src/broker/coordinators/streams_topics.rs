@@ -9,14 +9,15 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use ottla_wire::common::clock::Clock;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::CreateTopicsRequest;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+
 use crate::broker::quorum::ControllerHandle;
 use crate::broker::request_context::RequestContext;
 use crate::broker::tasks::boxed;
-use crate::common::clock::Clock;
 use crate::controller::PartitionChangeQuota;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::CreateTopicsRequest;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
 
 /// The largest number of errors that are remembered. The errors that expire first make room for new
 /// ones.

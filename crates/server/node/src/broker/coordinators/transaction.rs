@@ -12,6 +12,22 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_coordinator::internal::confirmed;
+use ottla_coordinator::java_hash;
+use ottla_coordinator::runtime::Runtime;
+use ottla_coordinator::transaction::config::TransactionCoordinatorConfig;
+use ottla_coordinator::transaction::{EndTransaction, Environment, InitProducerId, MarkersWritten, ProducerIdAndEpoch, TransactionFilter, TransactionMarkers, TransactionShard, validate_init_producer_id};
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::features::TRANSACTION_VERSION;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_transactions_response::TransactionState as DescribedTransaction;
+use ottla_wire::protocol::messages::list_transactions_response::TransactionState as ListedTransaction;
 
 use super::group::GroupCoordinator;
 use super::log::CoordinatorLog;
@@ -21,25 +37,6 @@ use crate::broker::config::BrokerConfig;
 use crate::broker::inter_broker::InterBroker;
 use crate::broker::side_by_side::side_by_side;
 use crate::broker::tasks::boxed;
-use crate::common::clock::Clock;
-use crate::common::topic_name;
-use crate::common::topic_partition::TopicPartition;
-use crate::coordinator::internal::confirmed;
-use crate::coordinator::java_hash;
-use crate::coordinator::runtime::Runtime;
-use crate::coordinator::transaction::config::TransactionCoordinatorConfig;
-use crate::coordinator::transaction::{
-    EndTransaction, Environment, InitProducerId, MarkersWritten, ProducerIdAndEpoch, TransactionFilter, TransactionMarkers,
-    TransactionShard, validate_init_producer_id,
-};
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::features::TRANSACTION_VERSION;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::publisher::Publisher;
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_transactions_response::TransactionState as DescribedTransaction;
-use crate::protocol::messages::list_transactions_response::TransactionState as ListedTransaction;
 use crate::replication::replicas::Replicas;
 
 /// How long a report waits before it tries again to reach a shard that is still loading.

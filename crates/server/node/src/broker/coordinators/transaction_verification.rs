@@ -14,12 +14,13 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_coordinator::transaction::ProducerIdAndEpoch;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::log::VerificationGuard;
+
 use super::add_partitions_to_txn::AddPartitions;
 use crate::broker::context::Broker;
-use crate::common::topic_partition::TopicPartition;
-use crate::coordinator::transaction::ProducerIdAndEpoch;
-use crate::protocol::error_code::ErrorCode;
-use crate::storage::log::VerificationGuard;
 
 /// How a client takes part in transactions, as the version of its request shows. Source:
 /// `TransactionSupportedOperation`.

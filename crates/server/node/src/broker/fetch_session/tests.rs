@@ -1,5 +1,6 @@
+use ottla_wire::protocol::records::Records;
+
 use super::*;
-use crate::protocol::records::Records;
 use crate::replication::waiters::WaiterSet;
 
 fn wanted(partition: i32) -> WantedPartition {

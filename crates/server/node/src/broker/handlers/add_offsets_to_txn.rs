@@ -9,15 +9,16 @@
 
 use std::sync::Arc;
 
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_coordinator::transaction::ProducerIdAndEpoch;
+use ottla_wire::protocol::acls::AclOperation::{Read, Write};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name;
-use crate::common::topic_partition::TopicPartition;
-use crate::coordinator::transaction::ProducerIdAndEpoch;
-use crate::protocol::acls::AclOperation::{Read, Write};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
     let access = broker.access(ctx);

@@ -12,21 +12,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic, with_each};
+use ottla_coordinator::transaction::ProducerIdAndEpoch;
+use ottla_coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
+use ottla_wire::protocol::acls::AclOperation::{ClusterAction, Write};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use ottla_wire::protocol::messages::add_partitions_to_txn_response::{AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult};
+use ottla_wire::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::side_by_side::side_by_side;
-use crate::common::topic_name;
-use crate::common::topic_partition::{TopicPartition, by_topic, with_each};
-use crate::coordinator::transaction::ProducerIdAndEpoch;
-use crate::coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
-use crate::protocol::acls::AclOperation::{ClusterAction, Write};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
-use crate::protocol::messages::add_partitions_to_txn_response::{
-    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
-};
-use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
     if ctx.api_version < 4 {

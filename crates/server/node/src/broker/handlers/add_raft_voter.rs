@@ -1,12 +1,13 @@
 //! AddRaftVoter, versions 0-1: makes a controller that copies the metadata log a voter (KIP-853).
 //! Sources: `KafkaRaftClient.handleAddVoterRequest`, `AddVoterHandler`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
+use ottla_log::raft::reconfiguration::VoterChange;
+use ottla_log::raft::voters::{ReplicaKey, Voter, VoterEndpoint};
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
-use crate::raft::reconfiguration::VoterChange;
-use crate::raft::voters::{ReplicaKey, Voter, VoterEndpoint};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
     if let Some(response) = node.controller.on_behalf_of(ctx).forward(&request).await {

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::controller::quotas::IP;
-use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
 /// The number of host names that this handler looks up for one request. Real requests name far
 /// fewer; the limit bounds the work that a malicious one can cause.

@@ -3,12 +3,13 @@
 //! values it can use. The controller handles the other resources. Source:
 //! `KafkaApis.handleAlterConfigsRequest`, `ConfigAdminManager`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
+use ottla_wire::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
+
 use crate::broker::config::alter::{Alteration, Change, Via, authorize, complete, preprocess};
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
-use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let alterations: Vec<Alteration<'_>> = request

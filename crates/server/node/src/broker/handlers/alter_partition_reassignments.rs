@@ -1,9 +1,10 @@
 //! AlterPartitionReassignments, versions 0-1: moves partitions to other replicas, or cancels such a
 //! move. The controller decides. Source: `ControllerApis.handleAlterPartitionReassignments`.
 
+use ottla_wire::protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
 pub(crate) async fn handle(
     node: &Node,

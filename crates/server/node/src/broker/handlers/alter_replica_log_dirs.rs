@@ -16,15 +16,15 @@ use std::sync::Arc;
 use ottla_log::internal::damage::report;
 use ottla_tiered_storage::backup::topic::Prepare;
 use tracing::warn;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
+use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
+use ottla_log::storage::log_dirs::MoveError;
 
 use crate::broker::backup::deleted_topic;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
-use crate::protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
-use crate::storage::log_dirs::MoveError;
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

@@ -6,17 +6,16 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::Read;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
+use ottla_wire::protocol::messages::alter_share_group_offsets_response::{AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic};
+use ottla_wire::protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::share::groups;
-use crate::protocol::acls::AclOperation::Read;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
-use crate::protocol::messages::alter_share_group_offsets_response::{
-    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
-};
-use crate::protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

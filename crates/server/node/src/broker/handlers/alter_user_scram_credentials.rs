@@ -1,9 +1,10 @@
 //! AlterUserScramCredentials, version 0: creates, changes and deletes SCRAM credentials. The
 //! controller decides. Source: `ScramControlManager.alterCredentials`.
 
+use ottla_wire::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
 pub(crate) async fn handle(
     node: &Node,

@@ -16,16 +16,17 @@
 
 use std::sync::atomic::Ordering;
 
+use ottla_log::metadata::features;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
+use ottla_wire::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+
 use crate::broker::context::Node;
 use crate::broker::controller_link::envelope::is_forwardable;
 use crate::broker::request_context::{ListenerKind, RequestContext};
 use crate::controller::schema_validation;
-use crate::metadata::features;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::api_key::Api;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let named = |name: &str| ctx.api_version < 3 || is_software_name(name);

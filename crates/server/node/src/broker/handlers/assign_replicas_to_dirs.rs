@@ -3,10 +3,11 @@
 //!
 //! Differs: a request without directories can ask what the balancer wants of the broker ([`Poll`]).
 
+use ottla_wire::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
+
 use crate::broker::balancing::poll::Poll;
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse {
     if let Some(poll) = Poll::in_request(&request) {

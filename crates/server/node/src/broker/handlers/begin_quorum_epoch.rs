@@ -1,15 +1,16 @@
 //! BeginQuorumEpoch, versions 0-1: tells this node who leads the quorum.
 //! Source: `KafkaRaftClient.handleBeginQuorumEpochRequest`.
 
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::begin_quorum_epoch_response::{NodeEndpoint, PartitionData, TopicData};
+use ottla_wire::protocol::messages::{BeginQuorumEpochRequest, BeginQuorumEpochResponse};
+use ottla_log::raft::voters::ReplicaKey;
+
 use crate::broker::context::Node;
 use crate::broker::quorum::Announcement;
 use crate::broker::quorum_parts::{leader_endpoint, metadata_partition};
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name::CLUSTER_METADATA;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::begin_quorum_epoch_response::{NodeEndpoint, PartitionData, TopicData};
-use crate::protocol::messages::{BeginQuorumEpochRequest, BeginQuorumEpochResponse};
-use crate::raft::voters::ReplicaKey;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BeginQuorumEpochRequest) -> BeginQuorumEpochResponse {
     let refused = |error: ErrorCode| BeginQuorumEpochResponse { error_code: error.code(), ..Default::default() };

@@ -2,10 +2,11 @@
 //! metadata, and learns whether it is fenced and may stop. The controller decides. Source:
 //! `ControllerApis.handleBrokerHeartBeatRequest`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
     let broker_id = request.broker_id;

@@ -6,11 +6,12 @@
 //! directories may be copies. So the connection for that process's heartbeats must be closed too, and
 //! stay so for longer than a living broker needs to send its next heartbeat.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::controller::operation::EndedBroker;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BrokerRegistrationRequest) -> BrokerRegistrationResponse {
     let controller = node.controller.on_behalf_of(ctx);

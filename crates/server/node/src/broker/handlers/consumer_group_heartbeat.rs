@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::{Describe, Read};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::acls::AclOperation::{Describe, Read};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

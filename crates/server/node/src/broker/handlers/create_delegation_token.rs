@@ -1,16 +1,17 @@
 //! CreateDelegationToken, versions 1-3: creates a token for the client, or for a user on whom it has
 //! CREATE_TOKENS. Source: `KafkaApis.handleCreateTokenRequest`.
 
+use ottla_wire::protocol::acls::AclOperation;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
+use ottla_security::principal::Principal;
+
 use crate::broker::access::Resource;
 use crate::broker::context::Node;
 use crate::broker::delegation_tokens::{NO_TIME, ask_controller, check_login};
 use crate::broker::request_context::RequestContext;
 use crate::controller::refusal::Refuse;
 use crate::controller::tokens;
-use crate::protocol::acls::AclOperation;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
-use crate::security::principal::Principal;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse {
     let owner = tokens::owner(&request, &ctx.principal);

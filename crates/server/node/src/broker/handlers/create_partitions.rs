@@ -1,14 +1,15 @@
 //! CreatePartitions, versions 0-3: adds partitions to topics. The controller decides. Source:
 //! `ControllerApis.createPartitions`.
 
+use ottla_wire::protocol::acls::AclOperation::Alter;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use ottla_wire::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
+
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::controller::topics::repeated;
-use crate::protocol::acls::AclOperation::Alter;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 /// From this version on the controller refuses a client that has used up its quota (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 3;

@@ -6,18 +6,18 @@
 //! leads.
 
 use ottla_tiered_storage::backup::topic::Commit;
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::protocol::acls::AclOperation::{Alter, Create, DescribeConfigs};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use ottla_wire::protocol::messages::create_topics_response::CreatableTopicResult;
+use ottla_wire::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name::CLUSTER_METADATA;
 use crate::controller::api_error::ApiError;
 use crate::controller::topics::{failed, repeated};
-use crate::protocol::acls::AclOperation::{Alter, Create, DescribeConfigs};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::create_topics_response::CreatableTopicResult;
-use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 /// From this version on the controller refuses a client that has used up its quota (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 6;

@@ -10,15 +10,16 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::Delete;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::delete_groups_response::DeletableGroupResult;
+use ottla_wire::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::share::groups;
 use crate::broker::side_by_side::side_by_side;
-use crate::protocol::acls::AclOperation::Delete;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
-use crate::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut seen = HashSet::new();

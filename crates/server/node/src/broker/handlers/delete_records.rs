@@ -12,15 +12,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::common::topic_name;
+use ottla_wire::protocol::acls::AclOperation::Delete;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
+use ottla_wire::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::side_by_side::side_by_side;
-use crate::common::topic_name;
-use crate::protocol::acls::AclOperation::Delete;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
-use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use crate::replication::partition::Partition;
 use crate::replication::waiters::Waiter;
 

@@ -3,14 +3,15 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::{Delete, Read};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
+use ottla_wire::protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::share::groups;
-use crate::protocol::acls::AclOperation::{Delete, Read};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
-use crate::protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

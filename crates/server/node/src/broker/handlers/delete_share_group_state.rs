@@ -6,12 +6,13 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::share::SharePartitionKey;
+use ottla_wire::protocol::messages::delete_share_group_state_response::{DeleteStateResult, PartitionResult};
+use ottla_wire::protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
+
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::side_by_side::side_by_side;
-use crate::coordinator::share::SharePartitionKey;
-use crate::protocol::messages::delete_share_group_state_response::{DeleteStateResult, PartitionResult};
-use crate::protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

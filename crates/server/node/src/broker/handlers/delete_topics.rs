@@ -2,17 +2,18 @@
 //! decides, unless `delete.topic.enable` forbids all deletions. Source:
 //! `ControllerApis.deleteTopics`.
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::acls::AclOperation::{Delete, Describe};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::delete_topics_response::DeletableTopicResult;
+use ottla_wire::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
+
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::common::uuid::Uuid;
 use crate::controller::refusal::{Refuse, text};
 use crate::controller::topics::repeated;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::acls::AclOperation::{Delete, Describe};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
-use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 /// From this version on the controller refuses a client that has used up its quota (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 5;

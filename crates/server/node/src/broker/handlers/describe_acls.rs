@@ -1,11 +1,12 @@
 //! DescribeAcls, versions 1-3: returns the ACLs that match a filter, as this node knows them. Source:
 //! `AclApis.handleDescribeAcls`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::controller::acls::describe_acls;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
 pub(crate) async fn handle(node: &Node, _ctx: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
     if node.access_control.is_some() {

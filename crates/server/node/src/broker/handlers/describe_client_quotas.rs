@@ -7,15 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_log::metadata::image::{ClientQuotaEntity, ClientQuotasImage};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
+use ottla_wire::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
+
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::controller::quotas::{
     CLIENT_ID, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, IP, PRODUCER_BYTE_RATE, REQUEST_PERCENTAGE, USER,
 };
-use crate::metadata::image::{ClientQuotaEntity, ClientQuotasImage};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
-use crate::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
 /// How a component of a filter matches the name of an entity.
 const MATCH_EXACT: i8 = 0;
@@ -120,8 +121,8 @@ fn describe(quotas: &ClientQuotasImage, request: &DescribeClientQuotasRequest) -
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::describe_client_quotas_request::ComponentData;
     use super::*;
-    use crate::protocol::messages::describe_client_quotas_request::ComponentData;
 
     fn entity(parts: &[(&str, Option<&str>)]) -> ClientQuotaEntity {
         parts.iter().map(|(entity_type, name)| ((*entity_type).to_owned(), name.map(str::to_owned))).collect()

@@ -5,14 +5,15 @@
 //! A broker names any live broker as the controller. The client may not be able to reach the
 //! controllers, and every broker forwards requests to them.
 
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::acls::AclOperation::Alter;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use ottla_wire::protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Node;
 use crate::broker::request_context::{ListenerKind, RequestContext};
-use crate::metadata::image::MetadataImage;
-use crate::protocol::acls::AclOperation::Alter;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use crate::protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;

@@ -4,12 +4,13 @@
 //! Differs: the descriptions of configs are short and our own, and null for configs that nobody
 //! sets by hand.
 
+use ottla_wire::protocol::acls::AclOperation::DescribeConfigs;
+use ottla_wire::protocol::messages::describe_configs_response::DescribeConfigsResult;
+use ottla_wire::protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+
 use crate::broker::config::describe;
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::acls::AclOperation::DescribeConfigs;
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResult;
-use crate::protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let image = node.image();

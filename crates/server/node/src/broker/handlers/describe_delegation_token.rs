@@ -4,16 +4,17 @@
 
 use std::collections::HashSet;
 
+use ottla_log::metadata::image::DelegationToken;
+use ottla_wire::protocol::acls::AclOperation;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_delegation_token_response::{DescribedDelegationToken, DescribedDelegationTokenRenewer};
+use ottla_wire::protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
+use ottla_security::delegation_token::TokenKey;
+
 use crate::broker::access::Resource;
 use crate::broker::context::Node;
 use crate::broker::delegation_tokens;
 use crate::broker::request_context::RequestContext;
-use crate::metadata::image::DelegationToken;
-use crate::protocol::acls::AclOperation;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_delegation_token_response::{DescribedDelegationToken, DescribedDelegationTokenRenewer};
-use crate::protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
-use crate::security::delegation_token::TokenKey;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeDelegationTokenRequest) -> DescribeDelegationTokenResponse {
     match list(node, ctx, request) {

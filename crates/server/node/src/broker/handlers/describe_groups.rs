@@ -7,10 +7,11 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+
 use crate::broker::access::groups::described;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let describe = |ids| broker.groups.describe_groups(ids, ctx.api_version);

@@ -10,17 +10,17 @@ use std::sync::Arc;
 use ottla_log::internal::Stall;
 use ottla_log::internal::damage::report;
 use ottla_wire::internal::service_report;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
+use ottla_wire::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ottla_log::storage::fs;
+use ottla_log::storage::log::Log;
+use ottla_log::storage::log_dirs::{FutureReplica, LogDir};
 
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::{service_states, tier_report};
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
-use crate::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use crate::storage::fs;
-use crate::storage::log::Log;
-use crate::storage::log_dirs::{FutureReplica, LogDir};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {

@@ -3,14 +3,15 @@
 
 use std::sync::Arc;
 
+use ottla_wire::common::topic_name;
+use ottla_wire::protocol::acls::AclOperation::Read;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
+use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name;
-use crate::protocol::acls::AclOperation::Read;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
-use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
 /// The text about an invalid name contains the name, and is repeated for each partition.
 const MAX_TEXT_CHARS: usize = 400;

@@ -2,14 +2,15 @@
 //! only log that has a quorum. Sources: `KafkaRaftClient.handleDescribeQuorumRequest`,
 //! `RaftUtil.singletonDescribeQuorumResponse`.
 
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_quorum_response::{self, Listener, PartitionData, ReplicaState, TopicData};
+use ottla_wire::protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request};
+
 use crate::broker::context::Node;
 use crate::broker::quorum::{QuorumDescription, ReplicaDescription};
 use crate::broker::request_context::{ListenerKind, RequestContext};
-use crate::common::topic_name;
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_quorum_response::{self, Listener, PartitionData, ReplicaState, TopicData};
-use crate::protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_request};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let asks_for_the_log = match &request.topics[..] {

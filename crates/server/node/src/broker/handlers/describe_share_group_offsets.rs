@@ -9,21 +9,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_coordinator::share::{SharePartitionKey, StateSummary, UNINITIALIZED_DELIVERY_COMPLETE_COUNT, UNINITIALIZED_START_OFFSET};
+use ottla_wire::protocol::acls::AclOperation::Describe;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use ottla_wire::protocol::messages::describe_share_group_offsets_response::{DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic};
+use ottla_wire::protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
+
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::coordinators::end_offsets::end_offsets;
 use crate::broker::request_context::RequestContext;
 use crate::broker::side_by_side::side_by_side;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::coordinator::share::{SharePartitionKey, StateSummary, UNINITIALIZED_DELIVERY_COMPLETE_COUNT, UNINITIALIZED_START_OFFSET};
-use crate::protocol::acls::AclOperation::Describe;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use crate::protocol::messages::describe_share_group_offsets_response::{
-    DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic,
-};
-use crate::protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 
 /// The lag of a partition whose start offset the group has not chosen yet.
 const UNINITIALIZED_LAG: i64 = -1;

@@ -9,18 +9,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::topic_name;
+use ottla_log::metadata::image::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};
+use ottla_wire::protocol::acls::AclOperation::Describe;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_topic_partitions_response::{Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic};
+use ottla_wire::protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name;
-use crate::metadata::image::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};
-use crate::protocol::acls::AclOperation::Describe;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_topic_partitions_response::{
-    Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
-};
-use crate::protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -128,13 +126,13 @@ fn refusal(name: &str, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic 
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::protocol::messages::describe_topic_partitions_request::{self, TopicRequest};
+    use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
     use super::*;
-    use crate::common::uuid::Uuid;
-    use crate::metadata::delta::MetadataDelta;
-    use crate::metadata::image::Provenance;
-    use crate::metadata::record::MetadataRecord;
-    use crate::protocol::messages::describe_topic_partitions_request::{self, TopicRequest};
-    use crate::protocol::messages::{PartitionRecord, TopicRecord};
 
     /// Returns an image with the topics a (2 partitions), b (3) and c (1).
     fn image() -> MetadataImage {

@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::Describe;
+use ottla_wire::protocol::messages::describe_transactions_response::TransactionState;
+use ottla_wire::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::side_by_side::side_by_side;
-use crate::protocol::acls::AclOperation::Describe;
-use crate::protocol::messages::describe_transactions_response::TransactionState;
-use crate::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

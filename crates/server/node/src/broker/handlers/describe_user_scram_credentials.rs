@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use ottla_log::metadata::image::ScramImage;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_user_scram_credentials_response::{CredentialInfo, DescribeUserScramCredentialsResult};
+use ottla_wire::protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::metadata::image::ScramImage;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::describe_user_scram_credentials_response::{CredentialInfo, DescribeUserScramCredentialsResult};
-use crate::protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
 
 pub(crate) async fn handle(
     node: &Node,

@@ -1,12 +1,13 @@
 //! ElectLeaders, versions 0-2: starts preferred or unclean elections, for the named partitions or
 //! for all. The controller decides. Source: `ControllerApis.handleElectLeaders`.
 
+use ottla_wire::protocol::acls::AclOperation::Alter;
+use ottla_wire::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::controller::refusal::Refuse;
-use crate::protocol::acls::AclOperation::Alter;
-use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let response = match node.access(ctx).check(Alter, Resource::CLUSTER) {

@@ -1,16 +1,17 @@
 //! EndQuorumEpoch, versions 0-1: tells this node that the quorum's leader leads no more.
 //! Source: `KafkaRaftClient.handleEndQuorumEpochRequest`.
 
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::end_quorum_epoch_response::{NodeEndpoint, PartitionData, TopicData};
+use ottla_wire::protocol::messages::{EndQuorumEpochRequest, EndQuorumEpochResponse};
+use ottla_log::raft::voters::ReplicaKey;
+
 use crate::broker::context::Node;
 use crate::broker::quorum::Announcement;
 use crate::broker::quorum_parts::{leader_endpoint, metadata_partition};
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name::CLUSTER_METADATA;
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::end_quorum_epoch_response::{NodeEndpoint, PartitionData, TopicData};
-use crate::protocol::messages::{EndQuorumEpochRequest, EndQuorumEpochResponse};
-use crate::raft::voters::ReplicaKey;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EndQuorumEpochRequest) -> EndQuorumEpochResponse {
     let refused = |error: ErrorCode| EndQuorumEpochResponse { error_code: error.code(), ..Default::default() };

@@ -11,13 +11,14 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
+use ottla_coordinator::transaction::{EndTransaction, ProducerIdAndEpoch};
+use ottla_wire::protocol::acls::AclOperation::Write;
+use ottla_wire::protocol::messages::{EndTxnRequest, EndTxnResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
-use crate::coordinator::transaction::{EndTransaction, ProducerIdAndEpoch};
-use crate::protocol::acls::AclOperation::Write;
-use crate::protocol::messages::{EndTxnRequest, EndTxnResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: EndTxnRequest) -> EndTxnResponse {
     if let Err(error) = broker.access(ctx).check(Write, Resource::transactional_id(&request.transactional_id)) {

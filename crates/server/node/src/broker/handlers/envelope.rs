@@ -1,13 +1,14 @@
 //! Envelope, version 0: carries the request of a client that a broker passes on to the controller.
 //! Sources: `ControllerApis.handleEnvelopeRequest`, `RequestChannel.Request.buildResponseSend`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{EnvelopeRequest, EnvelopeResponse};
+
 use crate::broker::context::Node;
 use crate::broker::controller_link::envelope;
 use crate::broker::dispatch;
 use crate::broker::reply::{DispatchError, Reply};
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
     match answer(node, ctx, request).await {

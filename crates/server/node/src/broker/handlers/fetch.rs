@@ -27,24 +27,23 @@ mod remote;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_log::metadata::image::{MetadataImage, TopicImage};
+use ottla_wire::protocol::acls::AclOperation::{ClusterAction, Read};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
+use ottla_wire::protocol::records::Records;
+use ottla_log::storage::log::{FetchIsolation, ReadInfo};
+
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::fetch_session::{FetchContext, SessionTerms, TopicKey, Viewpoint, WantedPartition};
 use crate::broker::leader_endpoints;
 use crate::broker::request_context::RequestContext;
-use crate::metadata::image::{MetadataImage, TopicImage};
-use crate::protocol::acls::AclOperation::{ClusterAction, Read};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_response::{
-    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
-};
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::records::Records;
 use crate::replication::leader::{FollowerFetch, Reader};
 use crate::replication::leader_session::DEBUGGING_REPLICA;
 use crate::replication::partition::{FetchOutcome, FetchParams, Partition};
 use crate::replication::waiters::Waiter;
-use crate::storage::log::{FetchIsolation, ReadInfo};
 
 /// The only `replica.selector.class` that does not always choose the leader.
 const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
@@ -520,7 +519,7 @@ fn respond(
         }
         if current.as_ref() != Some(&topic) {
             let (name, topic_id) = match &topic {
-                TopicKey::Name(name) => (name.to_string(), crate::common::uuid::Uuid::ZERO),
+                TopicKey::Name(name) => (name.to_string(), ottla_wire::common::uuid::Uuid::ZERO),
                 TopicKey::Id(id) => (String::new(), *id),
             };
             response.responses.push(FetchableTopicResponse { topic: name, topic_id, ..Default::default() });

@@ -7,20 +7,19 @@
 
 use std::time::Instant;
 
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_request::FetchPartition;
+use ottla_wire::protocol::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, SnapshotId};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
+use ottla_wire::protocol::records::Records;
+use ottla_log::raft::fetching::{FetchAsked, FetchedContent};
+use ottla_log::raft::voters::ReplicaKey;
+
 use crate::broker::context::Node;
 use crate::broker::quorum::METADATA_TOPIC_ID;
 use crate::broker::quorum_parts::leader_endpoint;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name::CLUSTER_METADATA;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_request::FetchPartition;
-use crate::protocol::messages::fetch_response::{
-    EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, SnapshotId,
-};
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::records::Records;
-use crate::raft::fetching::{FetchAsked, FetchedContent};
-use crate::raft::voters::ReplicaKey;
 
 /// The most that one response contains, whatever the request allows; a larger first batch is
 /// returned all the same.

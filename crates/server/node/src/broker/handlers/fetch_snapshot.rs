@@ -3,20 +3,19 @@
 
 use std::sync::Arc;
 
+use ottla_wire::common::file_slice::FileSlice;
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_snapshot_request::PartitionSnapshot as AskedPartition;
+use ottla_wire::protocol::messages::fetch_snapshot_response::{LeaderIdAndEpoch, NodeEndpoint, PartitionSnapshot, SnapshotId as SnapshotIdData, TopicSnapshot};
+use ottla_wire::protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
+use ottla_wire::protocol::records::Records;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::ReplicaKey;
+
 use crate::broker::context::Node;
 use crate::broker::quorum_parts::leader_endpoint;
 use crate::broker::request_context::RequestContext;
-use crate::common::file_slice::FileSlice;
-use crate::common::topic_name::CLUSTER_METADATA;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_snapshot_request::PartitionSnapshot as AskedPartition;
-use crate::protocol::messages::fetch_snapshot_response::{
-    LeaderIdAndEpoch, NodeEndpoint, PartitionSnapshot, SnapshotId as SnapshotIdData, TopicSnapshot,
-};
-use crate::protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
-use crate::protocol::records::Records;
-use crate::raft::snapshot::SnapshotId;
-use crate::raft::voters::ReplicaKey;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchSnapshotRequest) -> FetchSnapshotResponse {
     let refused = |error: ErrorCode| FetchSnapshotResponse { error_code: error.code(), ..Default::default() };

@@ -11,17 +11,18 @@
 
 use std::sync::Arc;
 
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_coordinator::java_hash;
+use ottla_wire::protocol::acls::AclOperation::{ClusterAction, Describe};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::find_coordinator_response::Coordinator;
+use ottla_wire::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::coordinators::auto_topic_creation;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name;
-use crate::common::uuid::Uuid;
-use crate::coordinator::java_hash;
-use crate::protocol::acls::AclOperation::{ClusterAction, Describe};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::find_coordinator_response::Coordinator;
-use crate::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

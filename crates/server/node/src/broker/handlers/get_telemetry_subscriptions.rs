@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
+
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

@@ -3,13 +3,14 @@
 //! use, and it changes its own loggers. The controller handles the other resources. Source:
 //! `KafkaApis.handleIncrementalAlterConfigsRequest`, `ConfigAdminManager`.
 
+use ottla_log::metadata::image::ConfigResourceType;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use ottla_wire::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+
 use crate::broker::config::alter::{Alteration, Change, Via, alter_loggers, authorize, complete, preprocess};
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::metadata::image::ConfigResourceType;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
-use crate::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
     let alterations: Vec<Alteration<'_>> = request

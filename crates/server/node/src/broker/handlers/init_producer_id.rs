@@ -17,14 +17,15 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::transaction::{InitProducerId, ProducerIdAndEpoch};
+use ottla_wire::protocol::acls::AclOperation::{IdempotentWrite, TwoPhaseCommit, Write};
+use ottla_wire::protocol::acls::ResourceType;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::coordinator::transaction::{InitProducerId, ProducerIdAndEpoch};
-use crate::protocol::acls::AclOperation::{IdempotentWrite, TwoPhaseCommit, Write};
-use crate::protocol::acls::ResourceType;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
     match init(broker, broker.access(ctx), request).await {

@@ -7,12 +7,13 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::share::SharePartitionKey;
+use ottla_wire::protocol::messages::initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
+use ottla_wire::protocol::messages::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
+
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::side_by_side::side_by_side;
-use crate::coordinator::share::SharePartitionKey;
-use crate::protocol::messages::initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
-use crate::protocol::messages::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

@@ -9,11 +9,12 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::Read;
+use ottla_wire::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::acls::AclOperation::Read;
-use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: JoinGroupRequest) -> JoinGroupResponse {
     if ctx.api_version == 0 {

@@ -7,12 +7,13 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::Read;
+use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
+use ottla_wire::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::acls::AclOperation::Read;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: LeaveGroupRequest) -> LeaveGroupResponse {
     if let Err(error) = broker.access(ctx).check(Read, Resource::group(&request.group_id)) {

@@ -6,12 +6,13 @@
 
 use std::sync::Arc;
 
+use ottla_log::metadata::image::{ConfigResourceType, MetadataImage};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::list_config_resources_response::ConfigResource;
+use ottla_wire::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
+
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::metadata::image::{ConfigResourceType, MetadataImage};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::list_config_resources_response::ConfigResource;
-use crate::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 /// The supported types, in the order of the response.
 const TYPES: [ConfigResourceType; 5] = [

@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::Describe;
+use ottla_wire::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::acls::AclOperation::Describe;
-use crate::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     match broker.groups.list_groups(request.states_filter, request.types_filter).await {

@@ -5,12 +5,12 @@
 //! Differs: a client can also ask for the status of the balancer.
 
 use ottla_balance::json::STATUS_TAG;
+use ottla_wire::protocol::codec::TaggedField;
+use ottla_wire::protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
 use crate::controller::reassignments::list_partition_reassignments;
-use crate::protocol::codec::TaggedField;
-use crate::protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 pub(crate) async fn handle(
     node: &Node,

@@ -11,13 +11,13 @@
 use std::sync::Arc;
 
 use regex::Regex;
+use ottla_coordinator::transaction::{TransactionFilter, TransactionState};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::coordinator::transaction::{TransactionFilter, TransactionState};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 
 /// The size limit of a compiled regular expression.
 const PATTERN_SIZE_LIMIT_BYTES: usize = 1 << 20;

@@ -14,17 +14,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use ottla_wire::protocol::acls::AclOperation::Describe;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
+use ottla_wire::protocol::messages::{MetadataRequest, MetadataResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::coordinators::auto_topic_creation;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
-use crate::protocol::acls::AclOperation::Describe;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
-use crate::protocol::messages::{MetadataRequest, MetadataResponse};
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 

@@ -12,18 +12,18 @@
 use std::sync::Arc;
 
 use indexmap::IndexMap;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{MetadataImage, TopicImage};
+use ottla_wire::protocol::acls::AclOperation::Read;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_wire::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+use ottla_wire::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::common::uuid::Uuid;
 use crate::controller::refusal::Refuse;
-use crate::metadata::image::{MetadataImage, TopicImage};
-use crate::protocol::acls::AclOperation::Read;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use crate::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
-use crate::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 /// The answers for the partitions, by the name and the id of their topic.
 type Results = IndexMap<(String, Uuid), Vec<OffsetCommitResponsePartition>>;

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use indexmap::IndexMap;
+use ottla_wire::protocol::acls::AclOperation::{Delete, Read};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
+use ottla_wire::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::acls::AclOperation::{Delete, Read};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
-use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     if let Err(error) = broker.access(ctx).check(Delete, Resource::group(&request.group_id)) {

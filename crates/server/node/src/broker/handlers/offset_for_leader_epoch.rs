@@ -4,12 +4,13 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::{ClusterAction, Describe};
+use ottla_wire::protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
+use ottla_wire::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::acls::AclOperation::{ClusterAction, Describe};
-use crate::protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
-use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

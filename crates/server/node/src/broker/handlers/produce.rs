@@ -21,6 +21,21 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ottla_tiered_storage::records::{CLIENT_ID_PREFIX, is_own_topic};
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_coordinator::transaction::ProducerIdAndEpoch;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::acls::AclOperation::Write;
+use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView, Batches};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_wire::protocol::messages::produce_response::{BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse};
+use ottla_wire::protocol::messages::{ProduceRequest, ProduceResponse};
+use ottla_wire::protocol::records::Records;
+use ottla_log::storage::errors::{AppendError, RecordError};
+use ottla_log::storage::log::{AppendOrigin, AppendTransaction, LeaderAppend};
 
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
@@ -29,25 +44,8 @@ use crate::broker::leader_endpoints;
 use crate::broker::reply::Answer;
 use crate::broker::request_context::RequestContext;
 use crate::broker::schema_validation::topic::{Produced, Rejection, TRY_AGAIN};
-use crate::common::topic_name;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::coordinator::transaction::ProducerIdAndEpoch;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::acls::AclOperation::Write;
-use crate::protocol::batch::{BatchError, BatchHeader, BatchView, Batches};
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
-};
-use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::protocol::records::Records;
 use crate::replication::partition::{Partition, PartitionAppendError};
 use crate::replication::waiters::Waiter;
-use crate::storage::errors::{AppendError, RecordError};
-use crate::storage::log::{AppendOrigin, AppendTransaction, LeaderAppend};
 
 /// The client id that may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -543,8 +541,8 @@ fn name_leaders(broker: &Broker, ctx: &RequestContext, responses: &mut [TopicPro
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::batch::BatchBuilder;
     use super::*;
-    use crate::protocol::batch::BatchBuilder;
 
     fn batch(compression: Compression) -> Vec<u8> {
         let mut builder = BatchBuilder::new(compression);

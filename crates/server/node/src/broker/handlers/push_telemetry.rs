@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
+
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: PushTelemetryRequest) -> PushTelemetryResponse {
     broker.telemetry.push(ctx, &request)

@@ -7,12 +7,13 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::share::SharePartitionKey;
+use ottla_wire::protocol::messages::read_share_group_state_summary_response::{PartitionResult, ReadStateSummaryResult};
+use ottla_wire::protocol::messages::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
+
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::side_by_side::side_by_side;
-use crate::coordinator::share::SharePartitionKey;
-use crate::protocol::messages::read_share_group_state_summary_response::{PartitionResult, ReadStateSummaryResult};
-use crate::protocol::messages::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

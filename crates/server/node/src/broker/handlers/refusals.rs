@@ -2,9 +2,10 @@
 //! the controller's requests are in [`crate::controller::refusal`]. Source: the
 //! `getErrorResponse` methods of Kafka's request classes.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+
 use crate::controller::refusal::{Refuse, refuse_at_the_top, text};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
 
 refuse_at_the_top! {
     BeginQuorumEpochRequest BeginQuorumEpochResponse,

@@ -1,13 +1,14 @@
 //! RemoveRaftVoter, version 0: takes a controller's vote away (KIP-853). The only voter of a quorum
 //! cannot be removed. Sources: `KafkaRaftClient.handleRemoveVoterRequest`, `RemoveVoterHandler`.
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use ottla_log::raft::reconfiguration::VoterChange;
+use ottla_log::raft::voters::ReplicaKey;
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
-use crate::raft::reconfiguration::VoterChange;
-use crate::raft::voters::ReplicaKey;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
     if let Some(response) = node.controller.on_behalf_of(ctx).forward(&request).await {

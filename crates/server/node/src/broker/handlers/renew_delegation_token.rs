@@ -1,10 +1,11 @@
 //! RenewDelegationToken, versions 1-2: postpones a token's expiry. The controller checks that
 //! the client is its owner or a renewer. Source: `KafkaApis.handleRenewTokenRequest`.
 
+use ottla_wire::protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
+
 use crate::broker::context::Node;
 use crate::broker::delegation_tokens::{NO_TIME, ask_controller, check_login};
 use crate::broker::request_context::RequestContext;
-use crate::protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: RenewDelegationTokenRequest) -> RenewDelegationTokenResponse {
     match check_login(ctx) {

@@ -8,14 +8,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::share_acknowledge_response::{LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse};
+use ottla_wire::protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+
 use crate::broker::context::Broker;
 use crate::broker::leader_endpoints;
 use crate::broker::request_context::RequestContext;
 use crate::broker::share::acknowledgements::{self, AcknowledgementRules};
 use crate::broker::share::{AcknowledgementBatch, FINAL_EPOCH};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::share_acknowledge_response::{LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse};
-use crate::protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
 fn failed(error: ErrorCode) -> ShareAcknowledgeResponse {
     ShareAcknowledgeResponse { error_code: error.code(), ..Default::default() }

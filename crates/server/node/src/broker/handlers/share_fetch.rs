@@ -13,6 +13,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::protocol::acls::AclOperation::Read;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::share_fetch_response::{AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse};
+use ottla_wire::protocol::messages::{ShareFetchRequest, ShareFetchResponse};
+use ottla_wire::protocol::records::Records;
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::leader_endpoints;
@@ -22,13 +28,6 @@ use crate::broker::share::{
     AcknowledgementBatch, AcquireMode, FetchedPartition, SessionContext, SessionKey, ShareError, ShareFetch, TopicIdPartition,
     acknowledge_type,
 };
-use crate::protocol::acls::AclOperation::Read;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::share_fetch_response::{
-    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
-};
-use crate::protocol::messages::{ShareFetchRequest, ShareFetchResponse};
-use crate::protocol::records::Records;
 
 fn failed(error: ErrorCode) -> ShareFetchResponse {
     ShareFetchResponse { error_code: error.code(), ..Default::default() }

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::share_group_describe_response::DescribedGroup;
+use ottla_wire::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+
 use crate::broker::access::groups::described;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::share_group_describe_response::DescribedGroup;
-use crate::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
     if !broker.share_groups_enabled() {

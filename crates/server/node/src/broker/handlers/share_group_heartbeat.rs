@@ -3,14 +3,15 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::{Describe, Read};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::share::acknowledgements::is_member_id_valid;
 use crate::broker::share::groups;
-use crate::protocol::acls::AclOperation::{Describe, Read};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
     let failed = |error: ErrorCode| ShareGroupHeartbeatResponse { error_code: error.code(), ..Default::default() };

@@ -4,12 +4,13 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::streams_group_describe_response::DescribedGroup;
+use ottla_wire::protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+
 use crate::broker::access::groups::described;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::streams_group_describe_response::DescribedGroup;
-use crate::protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

@@ -5,17 +5,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_wire::common::topic_name;
+use ottla_coordinator::group::streams::StatusCode;
+use ottla_wire::protocol::acls::AclOperation::{Create, Describe, Read};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::Topology;
+use ottla_wire::protocol::messages::streams_group_heartbeat_response::Status;
+use ottla_wire::protocol::messages::{CreateTopicsRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name;
-use crate::coordinator::group::streams::StatusCode;
-use crate::protocol::acls::AclOperation::{Create, Describe, Read};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::streams_group_heartbeat_request::Topology;
-use crate::protocol::messages::streams_group_heartbeat_response::Status;
-use crate::protocol::messages::{CreateTopicsRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 /// The number of topics whose errors a status shows.
 const MAX_SHOWN_ERRORS: usize = 3;
@@ -127,8 +128,8 @@ fn check_names(topology: &Topology) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::streams_group_heartbeat_request::Subtopology;
     use super::*;
-    use crate::protocol::messages::streams_group_heartbeat_request::Subtopology;
 
     #[test]
     fn topics_that_no_application_may_use_are_named() {

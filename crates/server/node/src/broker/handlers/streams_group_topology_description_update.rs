@@ -4,13 +4,14 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::group::streams::StreamsError;
+use ottla_wire::protocol::acls::AclOperation::Read;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::coordinator::group::streams::StreamsError;
-use crate::protocol::acls::AclOperation::Read;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

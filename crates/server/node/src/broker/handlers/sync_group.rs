@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::Read;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::acls::AclOperation::Read;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
     if ctx.api_version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {

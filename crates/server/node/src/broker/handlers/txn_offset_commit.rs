@@ -12,23 +12,23 @@
 use std::sync::Arc;
 
 use indexmap::IndexMap;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_coordinator::runtime::{TransactionalProducer, operation_error};
+use ottla_coordinator::transaction::ProducerIdAndEpoch;
+use ottla_wire::protocol::acls::AclOperation::{Read, Write};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use ottla_wire::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
+use ottla_wire::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::offset_commit::find;
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::coordinators::transaction_verification::{self, TransactionSupport};
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
 use crate::controller::refusal::Refuse;
-use crate::coordinator::runtime::{TransactionalProducer, operation_error};
-use crate::coordinator::transaction::ProducerIdAndEpoch;
-use crate::protocol::acls::AclOperation::{Read, Write};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
-use crate::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
-use crate::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 /// Means "no sequence number": the batches of a coordinator have none that could be checked.
 const NO_SEQUENCE: i32 = -1;

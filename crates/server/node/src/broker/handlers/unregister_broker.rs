@@ -4,10 +4,11 @@
 //! Differs: a node refuses to unregister its own broker while that serves. Kafka allows it, and
 //! then the node runs without being known to the cluster until it is restarted.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
     // The active controller gets this request too, and it may outlive the broker of its node.

@@ -5,13 +5,14 @@
 //! Under kraft.version 0 the leader writes nothing. It remembers what the voter says, for the
 //! upgrade to kraft.version 1.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::update_raft_voter_response::CurrentLeader;
+use ottla_wire::protocol::messages::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
+use ottla_log::raft::reconfiguration::VoterChange;
+use ottla_log::raft::voters::{ReplicaKey, Voter, VoterEndpoint};
+
 use crate::broker::context::Node;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::update_raft_voter_response::CurrentLeader;
-use crate::protocol::messages::{UpdateRaftVoterRequest, UpdateRaftVoterResponse};
-use crate::raft::reconfiguration::VoterChange;
-use crate::raft::voters::{ReplicaKey, Voter, VoterEndpoint};
 
 pub(crate) async fn handle(node: &Node, _ctx: &RequestContext, request: UpdateRaftVoterRequest) -> UpdateRaftVoterResponse {
     if node.is_other_cluster(request.cluster_id.as_deref()) {

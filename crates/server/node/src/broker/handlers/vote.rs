@@ -1,16 +1,17 @@
 //! Vote, versions 0-2: decides whether this node would elect, or elects, another one as the leader
 //! of the quorum. Sources: `KafkaRaftClient.handleVoteRequest`, KIP-595, KIP-996 (pre-votes).
 
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::vote_response::{NodeEndpoint, PartitionData, TopicData};
+use ottla_wire::protocol::messages::{VoteRequest, VoteResponse};
+use ottla_log::raft::election::VoteAsked;
+use ottla_log::raft::engine::LogEnd;
+use ottla_log::raft::voters::ReplicaKey;
+
 use crate::broker::context::Node;
 use crate::broker::quorum_parts::{leader_endpoint, metadata_partition};
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_name::CLUSTER_METADATA;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::vote_response::{NodeEndpoint, PartitionData, TopicData};
-use crate::protocol::messages::{VoteRequest, VoteResponse};
-use crate::raft::election::VoteAsked;
-use crate::raft::engine::LogEnd;
-use crate::raft::voters::ReplicaKey;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: VoteRequest) -> VoteResponse {
     let refused = |error: ErrorCode| VoteResponse { error_code: error.code(), ..Default::default() };

@@ -7,12 +7,13 @@
 
 use std::sync::Arc;
 
+use ottla_coordinator::share::{SharePartitionKey, WriteState};
+use ottla_wire::protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
+use ottla_wire::protocol::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
+
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
 use crate::broker::side_by_side::side_by_side;
-use crate::coordinator::share::{SharePartitionKey, WriteState};
-use crate::protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
-use crate::protocol::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

@@ -8,19 +8,18 @@
 
 use std::sync::Arc;
 
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_coordinator::runtime::TransactionMarker;
+use ottla_wire::protocol::acls::AclOperation::{Alter, ClusterAction};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use ottla_wire::protocol::messages::write_txn_markers_response::{WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult};
+use ottla_wire::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+
 use crate::broker::access::Resource;
 use crate::broker::context::Broker;
 use crate::broker::request_context::RequestContext;
-use crate::common::topic_partition::TopicPartition;
 use crate::controller::refusal::Refuse;
-use crate::coordinator::runtime::TransactionMarker;
-use crate::protocol::acls::AclOperation::{Alter, ClusterAction};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::write_txn_markers_request::WritableTxnMarker;
-use crate::protocol::messages::write_txn_markers_response::{
-    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
-};
-use crate::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
     if let Err(error) = broker.access(ctx).or_on_cluster(Alter).check(ClusterAction, Resource::CLUSTER) {

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::InterBroker;
 use crate::broker::tasks::boxed;
-use crate::protocol::codec::Request;
-use crate::protocol::error_code::ErrorCode;
 
 /// The limit of calls in one request.
 const MAX_CALLS: usize = 500;
@@ -99,11 +99,11 @@ impl<C: BatchedCall> Batches<C> {
 #[cfg(test)]
 mod tests {
     use tokio::sync::{Semaphore, mpsc};
+    use ottla_wire::protocol::messages::describe_groups_response::DescribedGroup;
+    use ottla_wire::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
     use super::super::mock::{Mock, PEER};
     use super::*;
-    use crate::protocol::messages::describe_groups_response::DescribedGroup;
-    use crate::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
     struct Describe(&'static str);
 

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::Provenance;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{Reader, Request};
+use ottla_wire::protocol::frame::{decode_request_header, encode_response};
+use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
+use ottla_wire::protocol::messages::register_broker_record::BrokerEndpoint;
+use ottla_wire::protocol::messages::{ApiVersionsResponse, RegisterBrokerRecord};
 
 use super::InterBroker;
 use crate::broker::config::BrokerConfig;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::Provenance;
-use crate::metadata::publisher::Publisher;
-use crate::metadata::record::MetadataRecord;
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::codec::{Reader, Request};
-use crate::protocol::frame::{decode_request_header, encode_response};
-use crate::protocol::messages::api_versions_response::ApiVersion;
-use crate::protocol::messages::register_broker_record::BrokerEndpoint;
-use crate::protocol::messages::{ApiVersionsResponse, RegisterBrokerRecord};
 
 /// The mock's broker id.
 pub(crate) const PEER: i32 = 2;

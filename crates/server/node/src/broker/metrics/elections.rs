@@ -8,9 +8,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{LeaderRecoveryState, MetadataImage};
-use crate::metadata::publisher::Publisher;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{LeaderRecoveryState, MetadataImage};
+use ottla_log::metadata::publisher::Publisher;
 
 /// Counts elections from the start of the node on. It learns of them from the metadata.
 #[derive(Debug, Default)]
@@ -78,11 +78,11 @@ impl Publisher for Elections {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::protocol::messages::{PartitionChangeRecord, PartitionRecord, TopicRecord};
     use super::*;
-    use crate::common::uuid::Uuid;
-    use crate::metadata::image::Provenance;
-    use crate::metadata::record::MetadataRecord;
-    use crate::protocol::messages::{PartitionChangeRecord, PartitionRecord, TopicRecord};
 
     #[test]
     fn elections_count_from_the_second_leader_on() {

@@ -11,14 +11,14 @@ use ottla_service::metrics_port::{self, Guard};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
+use ottla_security::settings::{SettingError, Settings};
+use ottla_security::tls::ServerTls;
 
 use super::readiness;
 use super::scrape::{self, Subject};
 use crate::broker::config::{BrokerConfig, METRICS_LISTENER, MetricsConfig, SecurityProtocol};
 use crate::broker::context::{Broker, Node};
 use crate::broker::tasks::{boxed, spawn_blocking};
-use crate::security::settings::{SettingError, Settings};
-use crate::security::tls::ServerTls;
 
 /// How often the files of keys and certificates are read.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);

@@ -6,8 +6,9 @@
 //!
 //! Invariant: the reasons name no topic, because the probes need no login.
 
+use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
+
 use crate::broker::context::Node;
-use crate::metadata::image::{MetadataImage, PartitionRegistration};
 
 /// Returns why the next node must not be stopped yet. The caller has checked that this one serves.
 pub(super) fn objection(node: &Node) -> Option<String> {
@@ -49,12 +50,13 @@ fn is_missed(partition: &PartitionRegistration, broker_id: i32) -> bool {
 mod tests {
     use std::sync::Arc;
 
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
+
     use super::*;
-    use crate::common::uuid::Uuid;
-    use crate::metadata::delta::MetadataDelta;
-    use crate::metadata::image::Provenance;
-    use crate::metadata::record::MetadataRecord;
-    use crate::protocol::messages::{PartitionRecord, TopicRecord};
 
     /// Returns the objection of broker 1 in a cluster with this one partition.
     fn with(leader: i32, isr: &[i32], adding: &[i32]) -> Option<String> {

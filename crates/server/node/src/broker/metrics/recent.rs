@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_service::exposition::Distribution;
+use ottla_wire::common::histogram::Observations;
 
 use super::requests::ApiReading;
 use crate::broker::quorum::QuorumMeasures;
-use crate::common::histogram::Observations;
 
 /// The length of "the last minutes". Kafka's own histograms give about half of their weight to
 /// values from this period.

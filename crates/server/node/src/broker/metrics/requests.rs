@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::common::histogram::{Histogram, Observations};
-use crate::protocol::api_key::Api;
-use crate::protocol::error_code::{ErrorCode, LaterErrorCode};
+use ottla_wire::common::histogram::{Histogram, Observations};
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
 
 /// Greater than any version of any API.
 const VERSIONS: usize = 24;

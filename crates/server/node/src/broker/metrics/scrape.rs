@@ -16,10 +16,10 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use ottla_service::exposition::{Exposition, Format};
+use ottla_security::tls::ServerTls;
 
 use super::recent::Readings;
 use crate::broker::context::{Broker, Node};
-use crate::security::tls::ServerTls;
 
 /// How long a scrape waits for the quorum's thread, whose disk may hang.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(1);

@@ -20,18 +20,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ottla_wire::internal::java::regex::Regex;
 use tracing::{debug, warn};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResourceType, MetadataImage};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest, PushTelemetryResponse};
 
 use crate::broker::request_context::RequestContext;
-use crate::common::clock::Clock;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResourceType, MetadataImage};
-use crate::metadata::publisher::Publisher;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{
-    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest, PushTelemetryResponse,
-};
 
 /// The interval if no subscription sets `interval.ms`.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;
@@ -377,14 +375,14 @@ impl Publisher for Telemetry {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use ottla_wire::common::clock::ManualClock;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::protocol::api_key::ApiKey;
+    use ottla_wire::protocol::messages::ConfigRecord;
 
     use super::*;
     use crate::broker::request_context::{ConnectionFacts, ListenerKind, Principal, Waited};
-    use crate::common::clock::ManualClock;
-    use crate::metadata::image::Provenance;
-    use crate::metadata::record::MetadataRecord;
-    use crate::protocol::api_key::ApiKey;
-    use crate::protocol::messages::ConfigRecord;
 
     fn context(client_id: &str) -> RequestContext {
         let connection = ConnectionFacts::default();

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::endpoints::{self, Bound, Ports};
 use super::listener::{self, Admissions};
@@ -21,7 +22,6 @@ use crate::broker::context::{Broker, Role};
 use crate::broker::node::start_error::StartError;
 use crate::broker::quorum::BrokerOptions;
 use crate::broker::tasks::boxed;
-use crate::protocol::error_code::ErrorCode;
 
 struct Acceptors {
     /// The part of the node to which the listeners lead.

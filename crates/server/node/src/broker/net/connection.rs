@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 
 use tokio::net::TcpStream;
 use tracing::{debug, info, warn};
+use ottla_wire::protocol::api_key::Api;
+use ottla_security::transport::Transport;
 
 use super::follower_connections::Handle;
 use super::handshake;
@@ -26,8 +28,6 @@ use crate::broker::dispatch::{self, DispatchError, Handled};
 use crate::broker::reply::Reply;
 use crate::broker::request_context::Peer;
 use crate::broker::tasks::is_stopping;
-use crate::protocol::api_key::Api;
-use crate::security::transport::Transport;
 
 /// Removes what the rest of the broker remembers of a connection when it ends, even if its task is
 /// aborted or panics.

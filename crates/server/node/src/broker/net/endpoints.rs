@@ -8,6 +8,8 @@ use std::sync::Arc;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use tokio::net::TcpListener;
 use tracing::{info, warn};
+use ottla_log::metadata::image;
+use ottla_log::raft::voters::VoterEndpoint;
 
 use super::host_name;
 use super::ports::{self, Reserved, SocketOptions, host_and_port, is_wildcard};
@@ -15,8 +17,6 @@ use crate::broker::authentication::{Authentication, Gate};
 use crate::broker::config::{BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER, split_scheme};
 use crate::broker::node::start_error::StartError;
 use crate::broker::request_context::ListenerKind;
-use crate::metadata::image;
-use crate::raft::voters::VoterEndpoint;
 
 /// A listener that has its port. Its sockets listen, or are only [`Reserved`].
 pub(crate) struct Bound<Socket = TcpListener> {

@@ -7,7 +7,7 @@
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use crate::storage::fs::is_reserved;
+use ottla_log::storage::fs::is_reserved;
 
 /// The connections over which followers fetch from a broker with several log directories.
 #[derive(Default)]

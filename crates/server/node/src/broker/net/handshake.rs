@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use ottla_security::transport::{self, TlsStream, Transport};
 
 use super::login::{Failure, Login, Session};
 use super::socket::Socket;
 use crate::broker::authentication::{Gate, Outcome};
 use crate::broker::context::Role;
 use crate::broker::request_context::Peer;
-use crate::security::transport::{self, TlsStream, Transport};
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE_RECORD: u8 = 0x16;

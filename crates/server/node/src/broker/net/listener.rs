@@ -173,10 +173,10 @@ pub(crate) async fn stopped(shutdown: &mut watch::Receiver<bool>) {
 async fn next(listener: &TcpListener, name: &str, admissions: &Admissions) -> Option<(TcpStream, SocketAddr)> {
     admissions.room(name).await;
     match listener.accept().await {
-        Ok((stream, address)) if crate::storage::fs::is_reserved(&stream) => {
+        Ok((stream, address)) if ottla_log::storage::fs::is_reserved(&stream) => {
             // A log that cannot open a file takes its directory offline.
             warn!("closing the connection from {address}: the last file descriptors are kept for the logs; raise the limit (ulimit -n)");
-            if !crate::storage::fs::close_idle_files() {
+            if !ottla_log::storage::fs::close_idle_files() {
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
             None

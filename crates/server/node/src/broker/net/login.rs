@@ -13,6 +13,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout_at};
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::codec::{Chunk, Reader, Request};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::{self, Frame};
+use ottla_wire::protocol::messages::{RequestHeader, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse};
+use ottla_security::sasl::{self, Refusal, ServerExchange, Step};
 
 use super::socket::{ReadError, Socket, api_key};
 use crate::broker::authentication::{Gate, Outcome};
@@ -20,14 +26,6 @@ use crate::broker::context::Role;
 use crate::broker::dispatch;
 use crate::broker::reply::Reply;
 use crate::broker::request_context::Peer;
-use crate::protocol::api_key::Api;
-use crate::protocol::codec::{Chunk, Reader, Request};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::frame::{self, Frame};
-use crate::protocol::messages::{
-    RequestHeader, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
-};
-use crate::security::sasl::{self, Refusal, ServerExchange, Step};
 
 /// A client that looks for a common version may ask several times.
 const MAX_API_VERSIONS: usize = 8;

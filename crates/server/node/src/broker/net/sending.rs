@@ -14,11 +14,10 @@ use ottla_log::internal::Call;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use crate::common::file_slice::FileSlice;
-use crate::protocol::codec::Chunk;
-use crate::protocol::frame::Frame;
-use crate::security::transport::{BULK_BYTES, TlsStream};
+use ottla_wire::common::file_slice::FileSlice;
+use ottla_wire::protocol::codec::Chunk;
+use ottla_wire::protocol::frame::Frame;
+use ottla_security::transport::{BULK_BYTES, TlsStream};
 
 /// A file region up to this size is copied into the bytes around it, because that is cheaper than
 /// the two additional system calls for sending it from the file.

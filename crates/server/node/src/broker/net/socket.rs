@@ -18,15 +18,15 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::{Instant, Sleep};
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::frame::Frame;
+use ottla_security::transport::Transport;
 
 use super::follower_connections::Handle;
 use super::request_memory::RequestMemory;
 use super::sending::{PlainSender, send_encrypted};
 use crate::broker::config::connections_max_idle;
 use crate::broker::context::Node;
-use crate::protocol::api_key::Api;
-use crate::protocol::frame::Frame;
-use crate::security::transport::Transport;
 
 /// The number of bytes of a request that are read before it gets memory of its own. Most requests
 /// are smaller than this, also one with a producer's default batch.

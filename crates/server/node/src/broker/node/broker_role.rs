@@ -7,6 +7,12 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, warn};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::raft::log::RaftLogError;
+use ottla_log::storage::log_dirs::LogDirs;
 
 use super::hung_disks::{GivenUp, HungDisks};
 use super::parts::NodeParts;
@@ -39,14 +45,8 @@ use crate::broker::schema_validation::SchemaValidation;
 use crate::broker::share::SharePartitions;
 use crate::broker::tasks::boxed;
 use crate::broker::tiering::{Tier, Tiering, TieringParts};
-use crate::common::clock::Clock;
-use crate::common::random::Random;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::publisher::Publisher;
-use crate::raft::log::RaftLogError;
 use crate::replication::append_queue::AppendQueue;
 use crate::replication::replicas::Replicas;
-use crate::storage::log_dirs::LogDirs;
 
 /// How long a shutdown waits for regular work on the logs that is still running.
 const HOUSEKEEPING_PATIENCE: Duration = Duration::from_secs(30);

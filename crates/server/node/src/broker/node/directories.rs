@@ -9,18 +9,18 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use tracing::{debug, warn};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::{MetadataImage, directory};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::log_dirs::{LogDir, LogDirs};
 
 use super::full_disks::FullDirectories;
 use crate::broker::context::Broker;
 use crate::broker::controller_link::news::untold_directories;
 use crate::broker::tasks::{is_stopping, spawn_blocking};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::metadata::features::MetadataVersion;
-use crate::metadata::image::{MetadataImage, directory};
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::tier::is_tiered;
-use crate::storage::log_dirs::{LogDir, LogDirs};
 
 /// How often the directories are compared with the metadata.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -181,18 +181,18 @@ pub(super) async fn follow_cordoned(broker: Arc<Broker>) {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::clock::SystemClock;
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::{BrokerRegistration, Provenance};
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::protocol::batch::BatchBuilder;
+    use ottla_wire::protocol::compression::Compression;
+    use ottla_wire::protocol::messages::{NoOpRecord, PartitionRecord, TopicRecord};
+    use ottla_log::storage::config::LogConfig;
+    use ottla_log::storage::log::AppendOrigin;
+    use ottla_log::storage::log_dirs::LogDirsOptions;
+    use ottla_log::storage::meta_properties::MetaProperties;
     use super::*;
-    use crate::common::clock::SystemClock;
-    use crate::metadata::delta::MetadataDelta;
-    use crate::metadata::image::{BrokerRegistration, Provenance};
-    use crate::metadata::record::MetadataRecord;
-    use crate::protocol::batch::BatchBuilder;
-    use crate::protocol::compression::Compression;
-    use crate::protocol::messages::{NoOpRecord, PartitionRecord, TopicRecord};
-    use crate::storage::config::LogConfig;
-    use crate::storage::log::AppendOrigin;
-    use crate::storage::log_dirs::LogDirsOptions;
-    use crate::storage::meta_properties::MetaProperties;
 
     #[test]
     fn a_failure_is_reported_until_the_metadata_shows_it() {

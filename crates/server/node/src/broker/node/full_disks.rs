@@ -12,12 +12,12 @@ use std::time::Duration;
 use ottla_wire::internal::Collect;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::messages::DescribeLogDirsRequest;
+use ottla_log::storage::fs;
 
 use crate::broker::context::{Broker, Node};
 use crate::broker::inter_broker::InterBroker;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::messages::DescribeLogDirsRequest;
-use crate::storage::fs;
 
 /// A disk with less free space counts as full, because the requests under way can fill it.
 const LEAST_FREE_BYTES: u64 = 4 << 20;
@@ -144,10 +144,10 @@ async fn is_full(brokers: &InterBroker, id: i32) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::messages::DescribeLogDirsResponse;
+    use ottla_wire::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
     use super::*;
     use crate::broker::inter_broker::mock::{Mock, PEER};
-    use crate::protocol::messages::DescribeLogDirsResponse;
-    use crate::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
     fn others(with_space: &[i32], full: &[i32]) -> Others {
         Others { with_space: with_space.to_vec(), full: full.to_vec(), absent: Vec::new() }

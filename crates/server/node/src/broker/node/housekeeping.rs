@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tracing::error;
+use ottla_log::storage::cleaner::CleanerConfig;
 
 use super::hung_disks::GivenUp;
 use super::{directories, repairs, replica_moves, replication, scrubs};
@@ -17,7 +18,6 @@ use crate::broker::context::Broker;
 use crate::broker::share::dead_letters;
 use crate::broker::tasks::{boxed, is_stopping, spawn_blocking};
 use crate::broker::{backup, balancing};
-use crate::storage::cleaner::CleanerConfig;
 
 /// How often deleted files are removed and failed directories are detected.
 const SWEEP_INTERVAL_MS: i64 = 1000;

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use ottla_log::internal::{HangLimits, HangWatch, Sight, Workers};
 use tokio::sync::watch;
+use ottla_log::storage::dir_health::DirHealth;
+use ottla_log::storage::log_dirs::LogDirs;
 
 use crate::broker::net::follower_connections::FollowerConnections;
-use crate::storage::dir_health::DirHealth;
-use crate::storage::log_dirs::LogDirs;
 
 const IDLE_INTERVAL_MS: u64 = 500;
 /// The interval while a file call is under way.

@@ -13,8 +13,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
-
-use crate::storage::load_progress::{LoadProgress, Loaded};
+use ottla_log::storage::load_progress::{LoadProgress, Loaded};
 
 /// A start that takes less time than this shows no bar.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -108,8 +107,8 @@ fn draw(bar: &ProgressBar, now: Loaded) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use indicatif::{InMemoryTerm, TermLike};
+    use super::*;
 
     fn terminal() -> (InMemoryTerm, ProgressDrawTarget) {
         let terminal = InMemoryTerm::new(5, 120);

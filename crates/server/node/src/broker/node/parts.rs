@@ -6,6 +6,17 @@ use std::sync::atomic::AtomicBool;
 
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use tokio::sync::watch;
+use ottla_client::nodes::NodeConnections;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::format::FormatOptions;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::raft::snapshot::SnapshotPolicy;
+use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
+use ottla_log::storage::load_progress::LoadProgress;
+use ottla_log::storage::log_dirs::LogDirsOptions;
 
 use crate::broker::access::AccessControl;
 use crate::broker::authentication::Authentication;
@@ -21,17 +32,6 @@ use crate::broker::net::request_memory::RequestMemory;
 use crate::broker::quorum::{BrokerOptions, MetadataLogConfig, Quorum, QuorumError, QuorumOptions, QuorumTimeouts};
 use crate::broker::quota::Quotas;
 use crate::broker::tasks::boxed;
-use crate::client::nodes::NodeConnections;
-use crate::common::clock::Clock;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::format::FormatOptions;
-use crate::metadata::publisher::Publisher;
-use crate::raft::snapshot::SnapshotPolicy;
-use crate::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
-use crate::storage::load_progress::LoadProgress;
-use crate::storage::log_dirs::LogDirsOptions;
 
 /// The parts of a node that follow the metadata. They exist before the quorum runs.
 pub(super) struct NodeParts {
@@ -250,25 +250,21 @@ mod tests {
     use std::path::Path;
 
     use tokio::net::TcpListener;
+    use ottla_wire::common::clock::SystemClock;
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::metadata::format::format_if_new;
+    use ottla_log::metadata::image::Endpoint;
+    use ottla_wire::protocol::codec::{Message, Reader, Request};
+    use ottla_wire::protocol::error_code::ErrorCode;
+    use ottla_wire::protocol::frame::{decode_response_header, encode_request};
+    use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+    use ottla_wire::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse, CreateTopicsRequest, CreateTopicsResponse, DescribeClusterRequest, DescribeClusterResponse, EnvelopeRequest, EnvelopeResponse, MetadataRequest};
 
     use super::*;
     use crate::broker::context::Role;
     use crate::broker::dispatch::{self, Handled};
     use crate::broker::reply::{DispatchError, Reply};
     use crate::broker::request_context::{ListenerKind, Peer, Principal};
-    use crate::common::clock::SystemClock;
-    use crate::common::uuid::Uuid;
-    use crate::metadata::format::format_if_new;
-    use crate::metadata::image::Endpoint;
-    use crate::protocol::codec::{Message, Reader, Request};
-    use crate::protocol::error_code::ErrorCode;
-    use crate::protocol::frame::{decode_response_header, encode_request};
-    use crate::protocol::messages::create_topics_request::CreatableTopic;
-    use crate::protocol::messages::{
-        ApiVersionsRequest, ApiVersionsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse,
-        CreateTopicsRequest, CreateTopicsResponse, DescribeClusterRequest, DescribeClusterResponse, EnvelopeRequest, EnvelopeResponse,
-        MetadataRequest,
-    };
 
     /// Sends a request to the node's handlers as if it came from a controller's listener.
     async fn ask<Q: Request, R: Message>(node: &Arc<Node>, request: &Q, version: i16) -> Result<R, DispatchError> {

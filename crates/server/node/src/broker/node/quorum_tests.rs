@@ -10,6 +10,17 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
+use ottla_client::conn::Connection;
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::AlterClientQuotasRequest;
+use ottla_wire::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use ottla_log::raft::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
 
 use super::parts::NodeParts;
 use crate::broker::config::{BrokerConfig, DynamicConfig};
@@ -19,17 +30,6 @@ use crate::broker::dispatch;
 use crate::broker::net::connection;
 use crate::broker::quorum::{MetadataLogConfig, Quorum, QuorumError, QuorumOptions};
 use crate::broker::request_context::{ListenerKind, Peer, Principal};
-use crate::client::conn::Connection;
-use crate::common::clock::SystemClock;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::metadata::format::{Formatting, NewDirectory, bootstrap_records};
-use crate::metadata::image::MetadataImage;
-use crate::metadata::publisher::Publisher;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::AlterClientQuotasRequest;
-use crate::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use crate::raft::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
 
 /// Not a property of a node: the voters are in the properties (`controller.quorum.voters`), and not in
 /// the log.

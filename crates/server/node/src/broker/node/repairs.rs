@@ -19,14 +19,14 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tracing::{error, info, warn};
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_log::metadata::image::directory;
+use ottla_log::storage::log::Log;
 
 use crate::broker::context::Broker;
 use crate::broker::tasks::{boxed, is_stopping, spawn_blocking};
-use crate::common::topic_name;
-use crate::common::topic_partition::TopicPartition;
-use crate::metadata::image::directory;
 use crate::replication::partition::Partition;
-use crate::storage::log::Log;
 use peer::Peer;
 
 const REPAIRS_AT_ONCE: usize = 4;

@@ -10,15 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::warn;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::log_dirs::{FutureReplica, MoveError};
 
 use crate::broker::context::Broker;
 use crate::broker::tasks::{is_stopping, spawn_blocking};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::metadata::features::MetadataVersion;
-use crate::metadata::image::{ConfigResource, ConfigResourceType};
-use crate::protocol::error_code::ErrorCode;
-use crate::storage::log_dirs::{FutureReplica, MoveError};
 
 /// The number of bytes that one step copies (`replica.fetch.max.bytes`). With a low limit a step is
 /// smaller, so that a change of the limit soon takes effect.

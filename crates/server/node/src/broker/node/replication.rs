@@ -4,17 +4,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::conn::ConnectionOptions;
+use ottla_client::nodes::{NodeConnections, NodeCredentials};
+use ottla_wire::common::clock::Clock;
+use ottla_log::storage::log_dirs::LogDirs;
+
 use crate::broker::config::BrokerConfig;
 use crate::broker::context::Broker;
 use crate::broker::tasks::is_stopping;
-use crate::client::conn::ConnectionOptions;
-use crate::client::nodes::{NodeConnections, NodeCredentials};
-use crate::common::clock::Clock;
 use crate::replication::fetcher::{FetcherConfig, Fetchers};
 use crate::replication::host::Host;
 use crate::replication::isr_changes;
 use crate::replication::replicas::{LogConfigs, RecordLimits, Replicas, TierConfigs};
-use crate::storage::log_dirs::LogDirs;
 
 /// The space for the fields of a fetch response besides the records.
 const RESPONSE_FIELD_BYTES: usize = 64 << 20;

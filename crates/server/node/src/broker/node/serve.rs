@@ -39,17 +39,18 @@ use super::load_bar::{LoadBar, LogLines};
 use super::missing_disk;
 use super::server::Server;
 pub(crate) use super::startup_topics::ReadTopics;
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::errors::one_line;
+use ottla_wire::common::properties::PropertiesFile;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::load_progress::LoadProgress;
+use ottla_log::storage::meta_properties::MetaProperties;
+
 use super::startup_topics::StartupTopics;
 use crate::broker::config::BrokerConfig;
 use crate::broker::schema_validation::registry;
 use crate::broker::schema_validation::validator::{OpenValidator, Validator};
 use crate::broker::service_states;
-use crate::common::clock::SystemClock;
-use crate::common::errors::one_line;
-use crate::common::properties::PropertiesFile;
-use crate::metadata::image::MetadataImage;
-use crate::storage::load_progress::LoadProgress;
-use crate::storage::meta_properties::MetaProperties;
 
 /// How long the process waits for its other threads after the node has stopped.
 const LAST_WORK_PATIENCE: Duration = Duration::from_secs(2);

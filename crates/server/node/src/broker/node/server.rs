@@ -26,6 +26,16 @@ use super::broker_role::{BrokerParts, BrokerRole};
 use super::hung_disks::HungDisks;
 use super::parts::{NodeParts, format_options, log_dirs_options};
 pub use super::start_error::StartError;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::config::directory_names;
+use ottla_log::metadata::format::format_if_new;
+use ottla_log::metadata::image::{MetadataImage, ScramImage};
+use ottla_log::storage::load_progress::LoadProgress;
+use ottla_log::storage::log_dirs::LogDirs;
+use ottla_log::storage::meta_properties::META_PROPERTIES;
+
 use super::startup_topics::StartupTopics;
 use super::{directories, founding, full_disks, pauses};
 use crate::broker::config::tiering::TieringConfig;
@@ -41,15 +51,6 @@ use crate::broker::quorum::{BrokerOptions, METADATA_DIR, Quorum};
 use crate::broker::request_context::ListenerKind;
 use crate::broker::tasks::{boxed, spawn_blocking};
 use crate::broker::tiering::incarnation_at;
-use crate::common::clock::Clock;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::metadata::config::directory_names;
-use crate::metadata::format::format_if_new;
-use crate::metadata::image::{MetadataImage, ScramImage};
-use crate::storage::load_progress::LoadProgress;
-use crate::storage::log_dirs::LogDirs;
-use crate::storage::meta_properties::META_PROPERTIES;
 
 /// How often the node checks that it still has a working log directory.
 const LOG_DIRS_CHECK_INTERVAL: Duration = Duration::from_secs(1);

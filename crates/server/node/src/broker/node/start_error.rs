@@ -2,10 +2,11 @@
 
 use std::io;
 
+use ottla_log::metadata::format::FormatError;
+use ottla_log::storage::log_dirs::OpenError;
+
 use crate::broker::node::founding::OtherNodes;
 use crate::broker::quorum::QuorumError;
-use crate::metadata::format::FormatError;
-use crate::storage::log_dirs::OpenError;
 
 /// Why a node cannot start. Each error is one line for a person.
 #[derive(Debug, thiserror::Error)]

@@ -9,11 +9,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use tracing::{info, warn};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::CreateTopicsRequest;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
 
 use crate::broker::context::Node;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::CreateTopicsRequest;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
 
 /// Reads a topics file, given `num.partitions`. Each batch fits into one request.
 pub(crate) type ReadTopics = fn(&Path, i32) -> Result<Vec<Vec<CreatableTopic>>, String>;

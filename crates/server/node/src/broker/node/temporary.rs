@@ -7,10 +7,10 @@ use std::thread::JoinHandle;
 
 use tokio::sync::oneshot;
 use tracing::error;
+use ottla_wire::common::clock::SystemClock;
 
 use super::server::Server;
 use crate::broker::config::BrokerConfig;
-use crate::common::clock::SystemClock;
 
 /// A broker for a test: a cluster of one node on a free port of 127.0.0.1, with its data in a
 /// temporary directory. Dropping it stops the broker and removes that directory.

@@ -7,23 +7,24 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::schema::ConfigSchema;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ControllerRegistrationRequest, NoOpRecord};
+use ottla_log::raft::control::data_batch;
+use ottla_log::raft::log::{RaftLog, RaftLogError};
+
 use super::QuorumError;
 use super::feed::{ReplayedBatch, WaitingResponse};
 use super::handle::SubmittedOperation;
 use super::metadata_log::MetadataLog;
-use crate::common::clock::Clock;
-use crate::common::random::Random;
 use crate::controller::decision::Decision;
 use crate::controller::operation::{Operation, OperationResponse, PeriodicTask};
 use crate::controller::topic_policy::TopicPolicy;
 use crate::controller::{Controller, ControllerOptions, ControllerResult, unlimited};
-use crate::metadata::image::MetadataImage;
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::metadata::schema::ConfigSchema;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{ControllerRegistrationRequest, NoOpRecord};
-use crate::raft::control::data_batch;
-use crate::raft::log::{RaftLog, RaftLogError};
 
 /// The largest batch that one operation may write. Raft's batches have the same limit.
 const MAX_BATCH_BYTES: usize = 8 << 20;

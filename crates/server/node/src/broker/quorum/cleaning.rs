@@ -3,11 +3,12 @@
 //! Invariant: the log begins at or before the end of the oldest snapshot, and the newest snapshot
 //! is never deleted. Source: `KafkaRaftLog.maybeClean`.
 
+use ottla_log::raft::log::RaftLog;
+use ottla_log::raft::snapshot::{SnapshotPolicy, StoredSnapshot};
+
 use super::QuorumError;
 use super::metadata_log::MetadataLog;
 use super::snapshot_files::SnapshotFiles;
-use crate::raft::log::RaftLog;
-use crate::raft::snapshot::{SnapshotPolicy, StoredSnapshot};
 
 /// Deletes the snapshots that the policy does not keep, oldest first. With each snapshot it deletes
 /// the segments before the next one, because nothing else needs them.
@@ -43,12 +44,12 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
+    use ottla_wire::common::clock::{Clock, ManualClock, SystemClock};
+    use ottla_log::raft::control::data_batch;
+    use ottla_log::raft::snapshot::{Snapshot, SnapshotId};
 
     use super::*;
     use crate::broker::quorum::metadata_log::{METADATA_DIR, MetadataLogConfig};
-    use crate::common::clock::{Clock, ManualClock, SystemClock};
-    use crate::raft::control::data_batch;
-    use crate::raft::snapshot::{Snapshot, SnapshotId};
 
     /// Returns a log of 40 batches of about 1100 bytes each, in segments of four. The batches
     /// are one second apart, and there is a snapshot after every tenth one.

@@ -10,8 +10,8 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use crate::storage::errors::StorageError;
-use crate::storage::fs;
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::fs;
 
 /// The name of the file in the log's directory.
 pub(super) const COMMITTED_OFFSET: &str = "committed-offset";

@@ -1,11 +1,11 @@
 //! The state of the quorum, as DescribeQuorum and the metrics show it.
 
-use crate::common::clock::Clock;
-use crate::common::histogram::Observations;
-use crate::raft::engine::Engine;
-use crate::raft::leadership::Progress;
-use crate::raft::state::EpochState;
-use crate::raft::voters::{ReplicaKey, VoterSet};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::histogram::Observations;
+use ottla_log::raft::engine::Engine;
+use ottla_log::raft::leadership::Progress;
+use ottla_log::raft::state::EpochState;
+use ottla_log::raft::voters::{ReplicaKey, VoterSet};
 
 /// The state of the quorum, as this node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]

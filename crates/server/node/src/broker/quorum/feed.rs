@@ -11,6 +11,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
+use ottla_wire::common::clock::Clock;
+use ottla_log::metadata::loader::CommittedBatch;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::raft::control::read_batches;
+use ottla_log::raft::log::RaftLogError;
+use ottla_log::raft::snapshot::SnapshotPolicy;
 
 use super::QuorumError;
 use super::handle::Message;
@@ -18,15 +26,7 @@ use super::messages::RaftMessage;
 use super::metadata_log::MetadataLogReader;
 use super::recovery::RecoveredMetadata;
 use super::snapshot_files::SnapshotFiles;
-use crate::common::clock::Clock;
 use crate::controller::operation::OperationResponse;
-use crate::metadata::loader::CommittedBatch;
-use crate::metadata::publisher::Publisher;
-use crate::metadata::record::MetadataRecord;
-use crate::protocol::error_code::ErrorCode;
-use crate::raft::control::read_batches;
-use crate::raft::log::RaftLogError;
-use crate::raft::snapshot::SnapshotPolicy;
 
 /// The time after which a snapshot is tried again if the disk had no space for it.
 const SNAPSHOT_RETRY_MS: u64 = 60_000;

@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::metadata::image::*;
-use crate::metadata::loader::{CommittedBatch, MetadataLoader};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::metadata::snapshot;
-use crate::raft::control::{BatchContent, data_batch, read_batches};
-use crate::raft::snapshot::Snapshot;
+use ottla_log::metadata::image::*;
+use ottla_log::metadata::loader::{CommittedBatch, MetadataLoader};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::snapshot;
+use ottla_log::raft::control::{BatchContent, data_batch, read_batches};
+use ottla_log::raft::snapshot::Snapshot;
 
 const LOG: &[u8] = include_bytes!("../../../../../../tests/golden/metadata/kafka-4.3.log");
 const SNAPSHOT: &[u8] = include_bytes!("../../../../../../tests/golden/metadata/00000000000000000369-0000000002.checkpoint");

@@ -18,19 +18,20 @@ use crate::broker::controller_link::link::connection_options;
 use crate::broker::controller_link::news;
 use crate::broker::request_context::RequestContext;
 #[cfg(test)]
-use crate::client::nodes::NodeConnections;
-use crate::client::nodes::Purpose;
-use crate::common::clock::Clock;
-use crate::common::uuid::Uuid;
+use ottla_client::nodes::NodeConnections;
+use ottla_client::nodes::Purpose;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::codec::{Message as _, Request, VersionRange};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+
 use crate::controller::PartitionChangeQuota;
 use crate::controller::balancer::{BalancerOutcome, BalancerStep};
 use crate::controller::operation::{AlterClientQuotasOperation, EndedBroker, Operation, OperationResponse};
 use crate::controller::refusal::Refuse;
 use crate::controller::tokens::TokenSweep;
-use crate::protocol::api_key::{Api, ApiKey};
-use crate::protocol::codec::{Message as _, Request, VersionRange};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
 
 /// How often a broker that wants to stop asks whether it may.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -458,7 +459,7 @@ impl ControllerHandle {
             sender: Arc::new(mpsc::channel().0),
             snapshots: SnapshotFiles::new(Default::default()),
             kraft_version: Arc::default(),
-            clock: crate::common::clock::SystemClock::shared(),
+            clock: ottla_wire::common::clock::SystemClock::shared(),
             broker_epoch: Arc::new(AtomicI64::new(-1)),
             link: ControllerLink::new(node_id, leader, connections, published_offset),
             failure: watch::channel(None).1,

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use crate::common::histogram::{Histogram, Observations};
-use crate::raft::engine::Engine;
-use crate::raft::state::EpochState;
+use ottla_wire::common::histogram::{Histogram, Observations};
+use ottla_log::raft::engine::Engine;
+use ottla_log::raft::state::EpochState;
 
 /// What has been measured since the start of the node.
 #[derive(Clone, Debug, Default)]

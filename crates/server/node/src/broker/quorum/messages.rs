@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
-
-use crate::metadata::image::MetadataImage;
-use crate::protocol::error_code::ErrorCode;
-use crate::raft::election::{VoteAnswer, VoteAsked};
-use crate::raft::fetching::{FetchAnswer, FetchAsked};
-use crate::raft::reconfiguration::{VoterChange, VoterChangeRefusal};
-use crate::raft::snapshot::SnapshotId;
-use crate::raft::voters::ReplicaKey;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::raft::election::{VoteAnswer, VoteAsked};
+use ottla_log::raft::fetching::{FetchAnswer, FetchAsked};
+use ottla_log::raft::reconfiguration::{VoterChange, VoterChangeRefusal};
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::ReplicaKey;
 
 /// The host and port of a controller's listener.
 pub type Address = (String, u16);

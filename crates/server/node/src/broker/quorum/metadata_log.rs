@@ -9,14 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
-
-use crate::common::clock::Clock;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::raft::log::{RaftLog, RaftLogError};
-use crate::storage::config::LogConfig;
-use crate::storage::errors::AppendError;
-use crate::storage::log::{AppendOrigin, Log, LogOptions};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::raft::log::{RaftLog, RaftLogError};
+use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::errors::AppendError;
+use ottla_log::storage::log::{AppendOrigin, Log, LogOptions};
 
 /// The name of the metadata log's directory.
 pub const METADATA_DIR: &str = "__cluster_metadata-0";
@@ -40,7 +39,7 @@ impl Default for MetadataLogConfig {
     }
 }
 
-/// The metadata log, stored by [`crate::storage`].
+/// The metadata log, stored by [`ottla_log::storage`].
 pub(super) struct MetadataLog {
     log: Arc<Log>,
     /// Locked while a snapshot replaces the log, so that readers find it as it was before or after.
@@ -91,7 +90,7 @@ impl MetadataLog {
             message_timestamp_after_max_ms: i64::MAX,
             ..LogConfig::default()
         };
-        let topic_partition = TopicPartition { topic: crate::common::topic_name::CLUSTER_METADATA.to_owned(), partition: 0 };
+        let topic_partition = TopicPartition { topic: ottla_wire::common::topic_name::CLUSTER_METADATA.to_owned(), partition: 0 };
         let options = LogOptions {
             topic_id: Some(METADATA_TOPIC_ID),
             records_count_when_flushed: true,

@@ -1,4 +1,4 @@
-//! The node's part in the metadata quorum: the I/O for [`crate::raft`] and [`crate::controller`].
+//! The node's part in the metadata quorum: the I/O for [`ottla_log::raft`] and [`crate::controller`].
 //!
 //! One thread owns the metadata log and the Raft engine (`thread`). It copies the log of the
 //! quorum's leader, or leads itself and then has the controller too (`active.rs`): that receives
@@ -8,8 +8,8 @@
 //! at the commit. Tasks talk to the other nodes (`peers.rs`).
 //!
 //! How a node starts:
-//! 1. [`crate::metadata::format::format_if_new`] formats a new directory, and
-//!    [`crate::storage::log_dirs::LogDirs::open`] locks and checks the directories.
+//! 1. [`ottla_log::metadata::format::format_if_new`] formats a new directory, and
+//!    [`ottla_log::storage::log_dirs::LogDirs::open`] locks and checks the directories.
 //! 2. [`Quorum::open`] recovers the log and loads the image.
 //! 3. The node opens its listeners, so that the advertised ports are known.
 //! 4. [`Quorum::start`] makes the only voter the leader, registers and unfences the broker, and
@@ -63,37 +63,36 @@ pub use self::metadata_log::{METADATA_DIR, METADATA_TOPIC_ID, MetadataLogConfig}
 use self::peers::{PeerOptions, Peers};
 pub use self::snapshot_files::SnapshotFileError;
 pub(crate) use self::stored::StoredMetadata;
+use ottla_client::nodes::NodeConnections;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+
 use self::stored::StoredQuorum;
 use self::thread::{OpenedQuorum, QuorumThread};
 use crate::broker::controller_link::link::ControllerLink;
 use crate::broker::schema_validation::registry;
-use crate::client::nodes::NodeConnections;
-use crate::common::clock::Clock;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
 use crate::controller::topic_policy::TopicPolicy;
-pub use crate::metadata::cache::MetadataCache;
-use crate::metadata::features;
-use crate::metadata::image::{Endpoint, MetadataImage, ScramImage};
-use crate::metadata::publisher::Publisher;
-use crate::metadata::record::RecordError;
-use crate::metadata::replay::ReplayError;
-use crate::metadata::schema::ConfigSchema;
-use crate::protocol::codec::{EncodeError, VersionRange};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{
-    BrokerRegistrationRequest, ControllerRegistrationRequest, broker_registration_request, controller_registration_request,
-};
-use crate::raft::control::RaftRecordError;
-use crate::raft::engine::{Engine, LogEnd, RaftOptions};
-use crate::raft::fetching::FetchError;
-use crate::raft::log::{RaftLog, RaftLogError};
-use crate::raft::quorum_state::QuorumStateError;
-use crate::raft::snapshot::SnapshotPolicy;
-use crate::raft::voters::{VoterEndpoint, VoterSet};
-use crate::security::security_protocol::SecurityProtocol;
-use crate::storage::errors::StorageError;
-use crate::storage::fs;
+pub use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::features;
+use ottla_log::metadata::image::{Endpoint, MetadataImage, ScramImage};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::metadata::record::RecordError;
+use ottla_log::metadata::replay::ReplayError;
+use ottla_log::metadata::schema::ConfigSchema;
+use ottla_wire::protocol::codec::{EncodeError, VersionRange};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{BrokerRegistrationRequest, ControllerRegistrationRequest, broker_registration_request, controller_registration_request};
+use ottla_log::raft::control::RaftRecordError;
+use ottla_log::raft::engine::{Engine, LogEnd, RaftOptions};
+use ottla_log::raft::fetching::FetchError;
+use ottla_log::raft::log::{RaftLog, RaftLogError};
+use ottla_log::raft::quorum_state::QuorumStateError;
+use ottla_log::raft::snapshot::SnapshotPolicy;
+use ottla_log::raft::voters::{VoterEndpoint, VoterSet};
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::fs;
 
 /// The parameters of a node's part in the quorum.
 #[derive(Clone)]

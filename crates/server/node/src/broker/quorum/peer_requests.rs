@@ -6,19 +6,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
+use ottla_client::conn::api_versions_request;
+use ottla_client::nodes::Purpose;
+use ottla_log::metadata::features;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::raft::election::{VoteAnswer, VoteAsked};
+use ottla_log::raft::fetching::{FetchAnswer, FetchAsked};
+use ottla_log::raft::reconfiguration::VoterChange;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::ReplicaKey;
+use ottla_log::storage::errors::StorageError;
 
 use super::handle::{ControllerHandle, Message};
 use super::messages::{Announcement, Answered, LeaderAnswer, PeerRequest, RaftMessage, Reply};
-use crate::client::conn::api_versions_request;
-use crate::client::nodes::Purpose;
-use crate::metadata::features;
-use crate::protocol::error_code::ErrorCode;
-use crate::raft::election::{VoteAnswer, VoteAsked};
-use crate::raft::fetching::{FetchAnswer, FetchAsked};
-use crate::raft::reconfiguration::VoterChange;
-use crate::raft::snapshot::SnapshotId;
-use crate::raft::voters::ReplicaKey;
-use crate::storage::errors::StorageError;
 
 /// How long a change of the voters may take.
 const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);

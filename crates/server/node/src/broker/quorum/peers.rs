@@ -14,19 +14,19 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use ottla_client::nodes::{NodeConnections, NodeError, Purpose};
+use ottla_client::troubles::Troubles;
+use ottla_wire::protocol::codec::{Message as _, Request};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{UpdateRaftVoterRequest, VoteRequest};
+use ottla_log::raft::election::{VoteAnswer, VoteAsked};
+use ottla_log::raft::fetching::FetchAsked;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint};
 
 use super::handle::Message;
 use super::messages::{Address, AnswerContent, NoAnswer, PeerAnswer, RaftMessage};
 use crate::broker::tasks::boxed;
-use crate::client::nodes::{NodeConnections, NodeError, Purpose};
-use crate::client::troubles::Troubles;
-use crate::protocol::codec::{Message as _, Request};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::{UpdateRaftVoterRequest, VoteRequest};
-use crate::raft::election::{VoteAnswer, VoteAsked};
-use crate::raft::fetching::FetchAsked;
-use crate::raft::snapshot::SnapshotId;
-use crate::raft::voters::{ReplicaKey, VoterEndpoint};
 
 /// The first version of Vote that knows pre-votes (KIP-996).
 const PRE_VOTE_VERSION: i16 = 2;

@@ -7,18 +7,19 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_log::metadata::image::Provenance;
+use ottla_log::metadata::loader::{CommittedBatch, MetadataLoader};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::snapshot;
+use ottla_wire::protocol::messages::LeaderChangeMessage;
+use ottla_log::raft::control::{BatchContent, LogBatch, RaftRecord};
+use ottla_log::raft::fetching::note_voters;
+use ottla_log::raft::snapshot::{Snapshot, SnapshotId};
+use ottla_log::raft::voters::VoterHistory;
+
 use super::QuorumError;
 use super::segments::{self, ReadLog};
 use super::snapshot_files::SnapshotFiles;
-use crate::metadata::image::Provenance;
-use crate::metadata::loader::{CommittedBatch, MetadataLoader};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::metadata::snapshot;
-use crate::protocol::messages::LeaderChangeMessage;
-use crate::raft::control::{BatchContent, LogBatch, RaftRecord};
-use crate::raft::fetching::note_voters;
-use crate::raft::snapshot::{Snapshot, SnapshotId};
-use crate::raft::voters::VoterHistory;
 
 /// The state that the records lead to.
 #[derive(Clone)]

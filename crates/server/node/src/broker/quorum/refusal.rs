@@ -1,9 +1,9 @@
 //! Refuses metadata logs that need features which this build does not have. Their directories do
 //! not change.
 
-use crate::metadata::features;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::features;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 
 /// A feature that the cluster needs and this build does not have.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -12,13 +12,13 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ottla_log::raft::control::{LogBatch, read_batches};
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::fs;
+use ottla_log::storage::inspect::{InspectError, LogFile};
 
 use super::QuorumError;
-use crate::raft::control::{LogBatch, read_batches};
-use crate::raft::snapshot::SnapshotId;
-use crate::storage::errors::StorageError;
-use crate::storage::fs;
-use crate::storage::inspect::{InspectError, LogFile};
 
 /// The part of the log that continues a snapshot.
 #[derive(Debug)]

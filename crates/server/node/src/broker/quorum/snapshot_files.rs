@@ -9,13 +9,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use ottla_log::internal::damage;
-
-use crate::protocol::batch::Batches;
-use crate::raft::control::{BatchContent, LogBatch, RaftRecord, read_batches};
-use crate::raft::fetching::SnapshotRange;
-use crate::raft::snapshot::{Snapshot, SnapshotError, SnapshotId};
-use crate::storage::errors::StorageError;
-use crate::storage::fs;
+use ottla_wire::protocol::batch::Batches;
+use ottla_log::raft::control::{BatchContent, LogBatch, RaftRecord, read_batches};
+use ottla_log::raft::fetching::SnapshotRange;
+use ottla_log::raft::snapshot::{Snapshot, SnapshotError, SnapshotId};
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::fs;
 
 /// The first batch of a snapshot, which names the voters too, is not larger than this.
 const MAX_HEADER_BYTES: usize = 64 << 10;

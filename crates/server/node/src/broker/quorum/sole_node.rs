@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use ottla_wire::internal::Collect;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::messages::LeaderChangeMessage;
+use ottla_log::raft::quorum_state::QuorumState;
+use ottla_log::storage::fs;
+use ottla_log::storage::log::parse_topic_partition_name;
 
 use super::metadata_log::METADATA_DIR;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::messages::LeaderChangeMessage;
-use crate::raft::quorum_state::QuorumState;
-use crate::storage::fs;
-use crate::storage::log::parse_topic_partition_name;
 
 /// The file in the log's directory which says that the cluster has another quorum. Apache Kafka
 /// ignores it.
@@ -146,9 +146,9 @@ fn nodes(ids: &BTreeSet<i32>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::raft::voters::ReplicaKey;
     use super::*;
-    use crate::common::uuid::Uuid;
-    use crate::raft::voters::ReplicaKey;
 
     #[test]
     fn a_quorum_state_may_know_this_node_only() {

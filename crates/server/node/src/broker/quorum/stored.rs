@@ -5,6 +5,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::format;
+use ottla_log::metadata::image::{MetadataImage, ScramImage};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::raft::log::RaftLogError;
+use ottla_log::raft::quorum_state::QuorumState;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet};
+use ottla_log::storage::fs;
+use ottla_log::storage::meta_properties::MetaProperties;
 
 use super::committed_offset::{COMMITTED_OFFSET, CommittedOffset};
 use super::metadata_log::METADATA_DIR;
@@ -12,17 +23,6 @@ use super::recovery::RecoveredMetadata;
 use super::segments::ReadLog;
 use super::snapshot_files::{SnapshotFiles, read_snapshot};
 use super::{QuorumError, QuorumOptions, refusal, sole_node};
-use crate::common::uuid::Uuid;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::format;
-use crate::metadata::image::{MetadataImage, ScramImage};
-use crate::metadata::record::{MetadataRecord, VersionedRecord};
-use crate::raft::log::RaftLogError;
-use crate::raft::quorum_state::QuorumState;
-use crate::raft::snapshot::SnapshotId;
-use crate::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet};
-use crate::storage::fs;
-use crate::storage::meta_properties::MetaProperties;
 
 /// The file with the epoch, its leader and this node's vote.
 pub(super) const QUORUM_STATE: &str = "quorum-state";

@@ -1,9 +1,9 @@
 //! Tells the node's log what happens to the quorum: who leads it, why this node was elected, and
 //! which changes of the voters it has committed.
 
-use crate::raft::engine::{Engine, Event};
-use crate::raft::state::EpochState;
-use crate::raft::voters::{Voter, VoterSet};
+use ottla_log::raft::engine::{Engine, Event};
+use ottla_log::raft::state::EpochState;
+use ottla_log::raft::voters::{Voter, VoterSet};
 
 /// What the log has been told.
 #[derive(Default)]
@@ -93,9 +93,9 @@ fn changes(old: &VoterSet, new: &VoterSet) -> Vec<(String, &'static str)> {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint};
     use super::*;
-    use crate::common::uuid::Uuid;
-    use crate::raft::voters::{ReplicaKey, VoterEndpoint};
 
     /// Each voter is an id, a directory and a port.
     fn voters(voters: &[(i32, u128, u16)]) -> VoterSet {

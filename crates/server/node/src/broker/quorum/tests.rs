@@ -3,17 +3,18 @@ mod interrupted;
 use std::path::Path;
 use std::sync::Mutex;
 
+use ottla_wire::common::clock::SystemClock;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::format::{FormatOptions, format_if_new};
+use ottla_log::metadata::image::NO_LEADER;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use ottla_wire::protocol::messages::{AllocateProducerIdsRequest, CreateTopicsRequest, DeleteTopicsRequest};
+
 use super::handle::{Message, SubmittedOperation};
 use super::snapshot_files::SnapshotFiles;
 use super::*;
 use crate::broker::config::{BrokerConfig, DynamicConfig, NodeConfigSchema};
 use crate::broker::controller_link::link::connection_options;
-use crate::common::clock::SystemClock;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::format::{FormatOptions, format_if_new};
-use crate::metadata::image::NO_LEADER;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::{AllocateProducerIdsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 
 /// Records what is published.
 #[derive(Default)]
@@ -125,7 +126,7 @@ async fn a_broker_with_many_partitions_hands_them_over_in_several_batches() {
     node.handle.close().await;
     assert!(node.cache.image().topics.iter().flat_map(|topic| topic.partitions.values()).all(|partition| !partition.has_leader()));
     let log = bytes::Bytes::from(std::fs::read(dir.path().join(METADATA_DIR).join("00000000000000000000.log")).expect("read"));
-    let batches = crate::raft::control::read_batches(&log).map(|batch| batch.expect("it is whole"));
+    let batches = ottla_log::raft::control::read_batches(&log).map(|batch| batch.expect("it is whole"));
     assert_eq!(batches.map(|batch| batch.last_offset + 1 - batch.base_offset).max(), Some(20_000));
 }
 
@@ -264,7 +265,7 @@ async fn a_record_from_the_future_stops_the_node_with_its_reason() {
     node.handle.close().await;
     let log = dir.path().join(METADATA_DIR).join("00000000000000000000.log");
     let unknown = bytes::Bytes::from_static(&[1, 99, 0, 0]);
-    let batch = crate::raft::control::data_batch(end_offset, 1, 0, [unknown]).expect("a batch");
+    let batch = ottla_log::raft::control::data_batch(end_offset, 1, 0, [unknown]).expect("a batch");
     let mut bytes = std::fs::read(&log).expect("read");
     bytes.extend_from_slice(&batch);
     std::fs::write(&log, bytes).expect("written");

@@ -26,6 +26,22 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::histogram::Histogram;
+use ottla_wire::common::random::Random;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+use ottla_log::raft::control::control_batch;
+use ottla_log::raft::election::VoteAsked;
+use ottla_log::raft::engine::{Command, Engine, Event, LogEnd};
+use ottla_log::raft::log::{RaftLog, RaftLogError};
+use ottla_log::raft::quorum_state::QuorumState;
+use ottla_log::raft::reconfiguration::VoterChangeRefusal;
+use ottla_log::raft::snapshot::SnapshotPolicy;
+use ottla_log::raft::state::EpochState;
+use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint, VoterSet};
+use ottla_log::storage::fs;
 
 use self::answering::WaitingFetch;
 use self::following::Fetching;
@@ -44,24 +60,8 @@ use super::snapshot_files::SnapshotFiles;
 use super::stored::QUORUM_STATE;
 use super::story::Story;
 use super::{BrokerOptions, QuorumError};
-use crate::common::clock::Clock;
-use crate::common::histogram::Histogram;
-use crate::common::random::Random;
 use crate::controller::operation::{Operation, OperationResponse};
 use crate::controller::unlimited;
-use crate::metadata::publisher::Publisher;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
-use crate::raft::control::control_batch;
-use crate::raft::election::VoteAsked;
-use crate::raft::engine::{Command, Engine, Event, LogEnd};
-use crate::raft::log::{RaftLog, RaftLogError};
-use crate::raft::quorum_state::QuorumState;
-use crate::raft::reconfiguration::VoterChangeRefusal;
-use crate::raft::snapshot::SnapshotPolicy;
-use crate::raft::state::EpochState;
-use crate::raft::voters::{ReplicaKey, VoterEndpoint, VoterSet};
-use crate::storage::fs;
 
 /// The largest number of operations that share one fsync.
 const MAX_OPERATIONS_TOGETHER: usize = 256;

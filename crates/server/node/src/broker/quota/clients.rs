@@ -9,9 +9,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use ottla_log::metadata::image::ClientQuotasImage;
+
 use super::rate::{Rate, TokenBucket, Windows};
 use crate::controller::quotas::{CLIENT_ID, IP, USER};
-use crate::metadata::image::ClientQuotasImage;
 
 /// The number of clients at which expired ones are first removed.
 const CLIENTS_BEFORE_SWEEP: usize = 1024;

@@ -20,18 +20,19 @@ pub(crate) mod rate;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use ottla_wire::common::clock::Clock;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::protocol::api_key::Api;
+
 use self::account::Account;
 use self::clients::{ClientQuotas, connection_rates};
 use self::connections::{ConnectionLimits, Connections};
 use self::rate::Windows;
 use super::config::BrokerConfig;
 use super::request_context::RequestContext;
-use crate::common::clock::Clock;
 use crate::controller::{PartitionChangeQuota, quotas as names};
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::publisher::Publisher;
-use crate::protocol::api_key::Api;
 
 /// What a quota limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

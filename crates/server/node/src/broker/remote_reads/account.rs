@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::lock;
 use super::tiers::Failure;
 use crate::broker::config::BrokerConfig;
 use crate::broker::net::complaints::Complaints;
 use crate::broker::quota::rate::{Rate, Windows};
-use crate::common::clock::Clock;
-use crate::common::topic_partition::TopicPartition;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::partition::Partition;
 
 /// How often the log gets the failures of one partition.

@@ -31,16 +31,17 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use self::account::Account;
 pub(crate) use self::account::Fetches;
 pub(crate) use self::round::Round;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::log::{FetchIsolation, MAX_TIMESTAMP, TimestampAndOffset};
+
 use self::tiers::{Failure, Read, Tiers};
 use super::config::{BrokerConfig, DynamicConfig};
 use super::tasks::boxed;
 use super::tiering::Tier;
-use crate::common::clock::Clock;
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::partition::Partition;
 use crate::replication::waiters::WaiterSet;
-use crate::storage::log::{FetchIsolation, MAX_TIMESTAMP, TimestampAndOffset};
 
 /// The memory for records on their way to consumers. The caches of the store have their own.
 const BUDGET_BYTES: usize = 64 << 20;

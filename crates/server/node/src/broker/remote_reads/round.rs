@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
+use ottla_wire::protocol::batch::BatchView;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::records::Records;
+use ottla_log::storage::log::{FetchIsolation, ReadInfo};
 
 use super::{Job, Place, RemoteReads, duration};
-use crate::protocol::batch::BatchView;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::records::Records;
 use crate::replication::partition::{FetchParams, Partition};
 use crate::replication::waiters::{Registration, Waiter};
-use crate::storage::log::{FetchIsolation, ReadInfo};
 
 /// A request starts reads for an eighth of the free memory, so that consumers that stop reading their
 /// sockets leave some for the others.

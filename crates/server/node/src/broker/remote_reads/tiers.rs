@@ -9,13 +9,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_tiered_storage::list::Span;
 use ottla_tiered_storage::{AbortedTxn, OpenTxn, RemoteError, RemoteStorage, is_abort_marker};
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::errors::{ReadError, StorageError};
+use ottla_log::storage::log::{AbortedTransaction, FetchIsolation, Log, MAX_TIMESTAMP, TimestampAndOffset};
 
 use crate::broker::tiering::Tier;
-use crate::protocol::batch::Batches;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::partition::Partition;
-use crate::storage::errors::{ReadError, StorageError};
-use crate::storage::log::{AbortedTransaction, FetchIsolation, Log, MAX_TIMESTAMP, TimestampAndOffset};
 
 /// The search for a marker reads this much at a time.
 const SEARCH_BYTES: usize = 256 << 10;

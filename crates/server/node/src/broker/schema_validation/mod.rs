@@ -19,14 +19,14 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use ottla_service::exposition::{Exposition, Labels};
 use tracing::{error, info, warn};
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResourceType, MetadataImage};
+use ottla_log::metadata::publisher::Publisher;
 
 use self::topic::ValidatedTopic;
 use crate::broker::config::schema_validation::{URL, settings};
 use crate::controller::schema_validation::{ADVICE, FEATURE, Rules, is_exempt};
 use crate::controller::validation_backup;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResourceType, MetadataImage};
-use crate::metadata::publisher::Publisher;
 
 type Topics = BTreeMap<String, Arc<ValidatedTopic>>;
 
@@ -181,11 +181,11 @@ impl Publisher for SchemaValidation {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::protocol::messages::register_controller_record::ControllerFeature;
+    use ottla_wire::protocol::messages::{ConfigRecord, RegisterControllerRecord, TopicRecord};
     use super::*;
-    use crate::common::uuid::Uuid;
-    use crate::metadata::record::MetadataRecord;
-    use crate::protocol::messages::register_controller_record::ControllerFeature;
-    use crate::protocol::messages::{ConfigRecord, RegisterControllerRecord, TopicRecord};
 
     const SWITCH: (&str, &str) = ("confluent.value.schema.validation", "true");
     const FULL: (&str, &str) = ("value.schema.validation.mode", "full");

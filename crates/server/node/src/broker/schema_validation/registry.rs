@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::{LazyLock, OnceLock};
 
 use tracing::warn;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::protocol::codec::VersionRange;
 
 use super::validator::{OpenValidator, Validator};
 use crate::broker::config::schema_validation::{URL, settings};
 use crate::broker::net::complaints::Complaints;
-use crate::common::clock::{Clock, SystemClock};
 use crate::controller::schema_validation::FEATURE;
-use crate::protocol::codec::VersionRange;
 
 type Properties = BTreeMap<String, String>;
 

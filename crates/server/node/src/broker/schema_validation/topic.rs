@@ -10,20 +10,20 @@ use std::time::Duration;
 
 use ottla_log::internal::validation::{MAX_RECORD_ERRORS, decompression_limits, invalid_records};
 use tokio::time::{Instant, timeout};
+use ottla_wire::protocol::batch::{BatchError, BatchView};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::errors::{AppendError, RecordError};
+use ottla_log::storage::inflate::Content;
 
 use super::deferred::{Deferred, Place};
 use super::registry::{self, complain};
 use super::validator::{Attempt, TopicValidator, Verdict};
 use crate::broker::request_context::Waited;
 use crate::controller::schema_validation::Rules;
-use crate::protocol::batch::{BatchError, BatchView};
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::append_queue::AppendQueue;
 use crate::replication::partition::Partition;
 use crate::replication::partition::succession::LeaderPatience;
-use crate::storage::errors::{AppendError, RecordError};
-use crate::storage::inflate::Content;
 
 /// How long a request waits for the registry, for all its partitions together.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 
 use tokio::time::Instant;
+use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits};
 
 use crate::controller::schema_validation::Rules;
-use crate::protocol::batch::{BatchError, BatchView, DecompressionLimits};
 
 /// Returns a validator for a node's settings without connecting, or what is wrong with them. It gives
 /// `warn` its lines for the log.

@@ -6,11 +6,12 @@ use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use ottla_wire::protocol::acls::AclOperation::Read;
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use crate::broker::access::{Access, Resource};
 use crate::broker::context::Broker;
 use crate::broker::share::{AcknowledgementBatch, SessionKey, ShareError, TopicIdPartition, acknowledge_type};
-use crate::protocol::acls::AclOperation::Read;
-use crate::protocol::error_code::ErrorCode;
 
 /// The longest member id that a client of share groups may have.
 const MAX_MEMBER_ID_LENGTH: usize = 36;

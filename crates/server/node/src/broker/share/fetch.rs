@@ -13,15 +13,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::records::Records;
+use ottla_log::storage::log::{FetchIsolation, ReadInfo};
+
 use super::log_batches::{self, PlacedBatch};
 use super::share_partition::{AcquireMode, AcquireParams, Acquired, LogBatch};
 use super::{Loaded, ShareError, SharePartitions, State, TopicIdPartition};
 use crate::broker::remote_reads::Round;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::records::Records;
 use crate::replication::partition::{FetchOutcome, FetchParams};
 use crate::replication::waiters::Waiter;
-use crate::storage::log::{FetchIsolation, ReadInfo};
 
 /// A member acquires only a part of what is read, and the next read begins there again.
 const REMOTE_READ_BYTES: usize = 1 << 20;

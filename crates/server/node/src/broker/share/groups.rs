@@ -6,26 +6,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_coordinator::group::modern::TopicPartitions;
+use ottla_coordinator::group::share::{OffsetDeletion, StateDeletion, StateInitialization};
+use ottla_coordinator::group::{GroupError, validate_share_group_heartbeat};
+use ottla_coordinator::runtime::Effects;
+use ottla_coordinator::share::{SharePartitionKey, ShareStateError};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponseTopic;
+use ottla_wire::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
+use ottla_wire::protocol::messages::share_group_describe_response::DescribedGroup;
+use ottla_wire::protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+
 use crate::broker::context::Broker;
 use crate::broker::coordinators::auto_topic_creation;
 use crate::broker::coordinators::group::{GroupCoordinator, client};
 use crate::broker::request_context::RequestContext;
 use crate::broker::side_by_side::side_by_side;
 use crate::broker::tasks::boxed;
-use crate::common::topic_name;
-use crate::common::uuid::Uuid;
-use crate::coordinator::group::modern::TopicPartitions;
-use crate::coordinator::group::share::{OffsetDeletion, StateDeletion, StateInitialization};
-use crate::coordinator::group::{GroupError, validate_share_group_heartbeat};
-use crate::coordinator::runtime::Effects;
-use crate::coordinator::share::{SharePartitionKey, ShareStateError};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponseTopic;
-use crate::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
-use crate::protocol::messages::share_group_describe_response::DescribedGroup;
-use crate::protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
-};
 
 type StateErrors = BTreeMap<(Uuid, i32), ShareStateError>;
 

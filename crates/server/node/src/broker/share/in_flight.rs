@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::coordinator::share::batches::delivery_state;
+use ottla_coordinator::share::batches::delivery_state;
 
 /// The delivery state of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,14 +7,14 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ottla_tiered_storage::is_abort_marker;
+use ottla_wire::common::file_slice::FileSlice;
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader};
+use ottla_wire::protocol::records::Records;
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::fs;
+use ottla_log::storage::log::{AbortedTransaction, FetchIsolation, Log};
 
 use super::share_partition::LogBatch;
-use crate::common::file_slice::FileSlice;
-use crate::protocol::batch::{BATCH_OVERHEAD, BatchHeader};
-use crate::protocol::records::Records;
-use crate::storage::errors::StorageError;
-use crate::storage::fs;
-use crate::storage::log::{AbortedTransaction, FetchIsolation, Log};
 
 /// The number of bytes that are read at once, so that one read covers the headers of several small
 /// batches.
@@ -129,9 +129,10 @@ mod tests {
     use std::io::Write;
     use std::sync::Arc;
 
+    use ottla_wire::protocol::batch::{BatchBuilder, BatchViewMut, ControlRecord};
+    use ottla_wire::protocol::compression::Compression;
+
     use super::*;
-    use crate::protocol::batch::{BatchBuilder, BatchViewMut, ControlRecord};
-    use crate::protocol::compression::Compression;
 
     fn batch(base_offset: i64, count: usize, producer_id: i64) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Compression::None);

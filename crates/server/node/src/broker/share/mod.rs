@@ -45,23 +45,24 @@ pub(crate) use self::fetch::{FetchedPartition, ShareFetch};
 use self::offset_reset::OffsetReset;
 pub(crate) use self::sessions::{FINAL_EPOCH, SessionContext, SessionKey, ShareSessions, TopicIdPartition};
 pub(crate) use self::share_partition::{AcknowledgementBatch, AcquireMode, acknowledge_type};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::uuid::Uuid;
+use ottla_coordinator::share::batches::StateBatch;
+use ottla_coordinator::share::{SharePartitionKey, ShareStateError, UNINITIALIZED_START_OFFSET};
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::log::FetchIsolation;
+
 use self::share_partition::{Change, SharePartition, ShareSettings};
 use super::config::DynamicConfig;
 use super::coordinators::share_persister::SharePersister;
 use super::remote_reads::RemoteReads;
 use crate::broker::tasks::boxed;
-use crate::common::clock::Clock;
-use crate::common::uuid::Uuid;
-use crate::coordinator::share::batches::StateBatch;
-use crate::coordinator::share::{SharePartitionKey, ShareStateError, UNINITIALIZED_START_OFFSET};
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResource, MetadataImage};
-use crate::metadata::publisher::Publisher;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::partition::Partition;
 use crate::replication::replicas::Replicas;
 use crate::replication::waiters::WaiterSet;
-use crate::storage::log::FetchIsolation;
 
 /// An error and its text for the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

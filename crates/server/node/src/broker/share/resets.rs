@@ -7,11 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_coordinator::share::batches::delivery_state::is_terminal;
+use ottla_coordinator::share::{ReadState, ShareStateError, WriteState};
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::{Inner, Loaded, SharePartitions, State, TopicIdPartition};
 use crate::broker::tasks::boxed;
-use crate::coordinator::share::batches::delivery_state::is_terminal;
-use crate::coordinator::share::{ReadState, ShareStateError, WriteState};
-use crate::protocol::error_code::ErrorCode;
 
 /// How long a fetch waits for the coordinators. The checks go on after that.
 const PATIENCE: Duration = Duration::from_secs(5);

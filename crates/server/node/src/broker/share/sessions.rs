@@ -12,8 +12,8 @@ use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 /// The epoch of a request that begins a session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;

@@ -23,10 +23,11 @@ mod archiving;
 use std::sync::Arc;
 
 pub(crate) use self::archiving::DeadRecord;
+use ottla_coordinator::share::batches::StateBatch;
+use ottla_coordinator::share::{ReadState, WriteState};
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::in_flight::{AcquisitionLock, Cause, InFlight, RecordState, Run, Transition};
-use crate::coordinator::share::batches::StateBatch;
-use crate::coordinator::share::{ReadState, WriteState};
-use crate::protocol::error_code::ErrorCode;
 
 /// The settings of a group. They may change at any time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,10 +13,10 @@ use ottla_tiered_storage::marker::DeletedTopic;
 use ottla_tiered_storage::records::OWNER_TOPIC;
 use ottla_tiered_storage::{LogStarts, SegmentMetadata};
 use tokio::time::{sleep, timeout};
+use ottla_wire::common::uuid::Uuid;
 
 use super::status::QUIET_FAILURES;
 use super::{AT_ONCE, Key, Tiering, locked, text};
-use crate::common::uuid::Uuid;
 
 /// The leader of `__remote_log_owner` does the work. The others step in this many intervals later,
 /// because that leader may be Apache Kafka.

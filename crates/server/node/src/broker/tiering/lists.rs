@@ -17,16 +17,16 @@ use ottla_wire::internal::Backoff;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use ottla_client::producer::partition_for_key;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{MetadataImage, TopicImage};
+use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 use super::own_topics::{Cursor, Fetched, OwnTopics};
 use super::status::QUIET_FAILURES;
 use super::{Key, Tiering, locked};
 use crate::broker::tasks::boxed;
-use crate::client::producer::partition_for_key;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{MetadataImage, TopicImage};
-use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// That many pauses take about three seconds.

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use ottla_tiered_storage::LogStarts;
 use tokio::time::timeout;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{Tiering, key_of, text};
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::partition::Partition;
 
 /// Below the 30 seconds after which clients give a request up.

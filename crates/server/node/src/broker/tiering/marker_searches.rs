@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
-use crate::common::uuid::Uuid;
-use crate::storage::log::Log;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::storage::log::Log;
 
 const SEGMENTS_KEPT: usize = 4096;
 

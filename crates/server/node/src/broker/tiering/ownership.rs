@@ -16,13 +16,13 @@ use ottla_tiered_storage::backup::plan::{check_has_keys, is_restored};
 use ottla_tiered_storage::marker::{self, DeletedTopic, Found, Marker, Note, Notes, Verdict};
 use ottla_tiered_storage::records::OWNER_TOPIC;
 use tokio::time::Instant;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::Record;
+use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 use self::takeover::TAKEOVER;
 use super::own_topics::{Cursor, Fetched, OwnTopics};
 use super::{Tiering, locked, new_id, text};
-use crate::common::uuid::Uuid;
-use crate::protocol::batch::Record;
-use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 const TOPIC_CONFIGS: [(&str, &str); 3] = [("cleanup.policy", "compact"), ("retention.ms", "-1"), ("segment.bytes", "1048576")];
 /// A first claim reads the marker three times, and other brokers may write in between.

@@ -18,14 +18,14 @@ use ottla_tiered_storage::SegmentMetadata;
 use ottla_tiered_storage::list::View;
 use tokio::sync::Notify;
 use tokio::time::timeout;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::storage::log::Log;
 
 use super::status::{PartitionStatus, QUIET_FAILURES};
 use super::{Tiering, key_of, locked, text, view};
-use crate::common::uuid::Uuid;
 use crate::replication::partition::Partition;
 use crate::replication::tier::is_tiered;
 use crate::replication::waiters::Waiter;
-use crate::storage::log::Log;
 
 /// So many partitions list or check their objects at a time.
 const SEARCHES: u64 = 16;

@@ -5,9 +5,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::locked;
-use crate::common::topic_partition::TopicPartition;
 
 /// Fewer failures in a row are usual when a leader changes.
 pub(super) const QUIET_FAILURES: u32 = 3;

@@ -8,18 +8,18 @@ use ottla_log::internal::tier::RemoteEnd;
 use ottla_tiered_storage::list::View;
 use ottla_tiered_storage::{IndexType, RemoteError, SegmentMetadata};
 use tokio::sync::Notify;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, TopicImage};
+use ottla_log::metadata::publisher::Publisher;
 
 use super::lists::Lists;
 use super::marker_searches::MarkerSearches;
 use super::status::TopicCounters;
 use super::{Tiering, key_of, locked, text};
 use crate::broker::config::tiering::TieringConfig;
-use crate::common::random::Random;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResourceType, MetadataImage, TopicImage};
-use crate::metadata::publisher::Publisher;
 use crate::replication::partition::Partition;
 use crate::replication::tier::{Confirmation, RemoteTier, SegmentEnd, is_tiered, may_be_switched_off};
 

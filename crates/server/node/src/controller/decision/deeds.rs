@@ -5,15 +5,16 @@
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
-use crate::common::scram::Mechanism;
-use crate::common::uuid::Uuid;
+use ottla_wire::common::scram::Mechanism;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::config;
+use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
+use ottla_log::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
+use ottla_wire::protocol::messages::{BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, PartitionChangeRecord};
+
 use crate::controller::config_names::BALANCER_CONFIGS;
 use crate::controller::validation_backup;
-use crate::metadata::config;
-use crate::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
-use crate::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
-use crate::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
-use crate::protocol::messages::{BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, PartitionChangeRecord};
 
 /// How many partitions a deed names.
 const NAMED_PARTITIONS: usize = 3;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_log::metadata::image::Provenance;
+use ottla_log::metadata::loader::MetadataLoader;
+use ottla_log::metadata::snapshot;
+
 use super::*;
 use crate::controller::operation::{Operation, OperationResponse};
-use crate::metadata::image::Provenance;
-use crate::metadata::loader::MetadataLoader;
-use crate::metadata::snapshot;
 
 /// An operation and its results.
 pub(super) struct Step {

@@ -1,10 +1,11 @@
 //! The topic policy on a separate controller with several brokers.
 
+use ottla_wire::protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use ottla_wire::protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use ottla_wire::protocol::messages::create_partitions_request::CreatePartitionsTopic;
+
 use super::*;
 use crate::controller::configs::config_record;
-use crate::protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use crate::protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 
 const REFUSED: ErrorCode = ErrorCode::PolicyViolation;
 

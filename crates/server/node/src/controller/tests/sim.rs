@@ -2,9 +2,10 @@
 //! whose brokers start and stop and whose controller fails over. After each operation it checks
 //! every invariant in [`super::invariants`]. If a check fails, its message contains the seed.
 
+use ottla_wire::common::histories;
+
 use super::invariants::{self, Step};
 use super::*;
-use crate::common::histories;
 use crate::controller::operation::{AlterClientQuotasOperation, EndedBroker, Operation, PeriodicTask};
 
 const HISTORIES: u64 = 100;
@@ -30,7 +31,7 @@ impl Sim {
         let cluster = Cluster::new(&[]);
         // The records of the activation are already replayed.
         let image = cluster.controller.image();
-        let records = crate::metadata::snapshot::records(image).into_iter().map(|record| record.record).collect();
+        let records = ottla_log::metadata::snapshot::records(image).into_iter().map(|record| record.record).collect();
         let incarnations = BROKERS.iter().map(|&id| (id, 1)).collect();
         let mut sim = Sim { random: Random::new(seed), cluster, log: vec![(0, records)], now_ms: 0, incarnations };
         for id in BROKERS {

@@ -1,12 +1,12 @@
 //! The life of a delegation token.
 
 use bytes::Bytes;
+use ottla_wire::protocol::messages::create_delegation_token_request::CreatableRenewers;
+use ottla_security::delegation_token::TokenKey;
+use ottla_security::principal::Principal;
 
 use super::*;
 use crate::controller::tokens::{TokenOperation, TokenSweep};
-use crate::protocol::messages::create_delegation_token_request::CreatableRenewers;
-use crate::security::delegation_token::TokenKey;
-use crate::security::principal::Principal;
 
 fn by<Q>(user: &str, now_ms: i64, request: Q) -> TokenOperation<Q> {
     TokenOperation {

@@ -1,12 +1,12 @@
 //! The configs of schema validation outlive Apache Kafka's snapshots and other programs' controllers.
 
 use ottla_wire::internal::validation_configs;
+use ottla_log::metadata::snapshot;
 
 use super::*;
 use crate::controller::configs::config_record;
 use crate::controller::decision::Decision;
 use crate::controller::validation_backup::{is_backup, topic_configs};
-use crate::metadata::snapshot;
 
 const SWITCH: &str = "confluent.value.schema.validation";
 const MODE: &str = "value.schema.validation.mode";

@@ -3,25 +3,25 @@ use std::sync::mpsc;
 use std::task::{Context, Waker};
 
 use tokio::runtime::{Builder, Runtime};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::Provenance;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
+use ottla_wire::protocol::records::Records;
+use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::log::{AppendOrigin, FetchIsolation, LogOptions};
 
 use super::*;
-use crate::common::clock::SystemClock;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::Provenance;
-use crate::protocol::batch::BatchBuilder;
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_response::PartitionData;
-use crate::protocol::messages::{PartitionRecord, TopicRecord};
-use crate::protocol::records::Records;
 use crate::replication::copies::{Copies, Unsettled};
 use crate::replication::host::Host;
 use crate::replication::leader::FollowerFetch;
 use crate::replication::partition::FetchParams;
-use crate::storage::config::LogConfig;
-use crate::storage::log::{AppendOrigin, FetchIsolation, LogOptions};
 
 const BROKER: i32 = 1;
 const TOPIC: Uuid = Uuid::from_u128(1000);

@@ -1,8 +1,9 @@
 use std::sync::Arc;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{BrokerRegistration, Endpoint, LeaderRecoveryState};
+
 use super::*;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{BrokerRegistration, Endpoint, LeaderRecoveryState};
 
 const LEADER: i32 = 1;
 const MAX_LAG_MS: u64 = 100;

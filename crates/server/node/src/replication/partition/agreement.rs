@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicI32, Ordering};
 
-use crate::storage::log::Log;
+use ottla_log::storage::log::Log;
 
 pub(crate) struct Agreement {
     /// The last leader epoch in which a leader has found no divergence in this log.

@@ -4,12 +4,13 @@
 //! Invariant: the log changes only while this broker follows under the fetcher's leader epoch. No
 //! other epoch begins before the change is complete.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::errors::AppendError;
+use ottla_log::storage::log::FetchIsolation;
+
 use super::{Partition, PartitionAppendError};
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::follower::{EpochEnd, Position, Restart, restart, truncation_offset, up_to_epoch};
 use crate::replication::replica_log::ReplicaLog;
-use crate::storage::errors::AppendError;
-use crate::storage::log::FetchIsolation;
 
 /// What a leader responds for one partition.
 #[derive(Debug, Clone, Copy)]

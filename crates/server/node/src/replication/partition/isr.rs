@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::Partition;
-use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration};
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::leader::IsrChange;
 use crate::replication::replica_log::ReplicaLog;
 

@@ -3,14 +3,15 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::errors::{ReadError, StorageError};
+use ottla_log::storage::log::{FetchIsolation, ReadInfo};
+
 use super::Partition;
 use super::tiering::Standing;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::leader::{FollowerFetch, Moment, Reader};
 use crate::replication::replica_log::ReplicaLog;
 use crate::replication::waiters::news::Watch;
-use crate::storage::errors::{ReadError, StorageError};
-use crate::storage::log::{FetchIsolation, ReadInfo};
 
 /// The parameters of a fetch from one partition.
 #[derive(Debug, Clone, Copy)]
@@ -260,17 +261,17 @@ impl Partition {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::common::clock::SystemClock;
+    use ottla_wire::common::topic_partition::TopicPartition;
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_wire::protocol::batch::BatchBuilder;
+    use ottla_wire::protocol::compression::Compression;
+    use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
+    use ottla_log::storage::log::{AppendOrigin, Log, LogOptions};
     use super::*;
-    use crate::common::clock::SystemClock;
-    use crate::common::topic_partition::TopicPartition;
-    use crate::common::uuid::Uuid;
-    use crate::metadata::delta::MetadataDelta;
-    use crate::metadata::image::Provenance;
-    use crate::protocol::batch::BatchBuilder;
-    use crate::protocol::compression::Compression;
-    use crate::protocol::messages::{PartitionRecord, TopicRecord};
     use crate::replication::host::Host;
-    use crate::storage::log::{AppendOrigin, Log, LogOptions};
 
     #[test]
     fn a_read_of_a_log_that_a_move_has_replaced_leaves_the_partition_online() {

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_log::internal::Stall;
+use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::dir_health::DirHealth;
 
 use super::tiering::Standing;
 use super::{Partition, State};
-use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration};
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::replica_log::ReplicaLog;
-use crate::storage::dir_health::DirHealth;
 
 /// How often a write that waits for a stalled disk looks at it again.
 const STALL_PAUSE: Duration = Duration::from_millis(20);

@@ -11,8 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockRea
 use std::time::Duration;
 
 use ottla_log::internal::{Stall, is_any_stalled};
-
-use crate::storage::dir_health::DirHealth;
+use ottla_log::storage::dir_health::DirHealth;
 
 pub(super) struct StateLock<T> {
     first: RwLock<T>,

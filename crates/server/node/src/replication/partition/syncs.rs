@@ -7,8 +7,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use ottla_wire::protocol::error_code::ErrorCode;
+
 use super::Partition;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::replica_log::ReplicaLog;
 use crate::replication::waiters::Waiter;
 

@@ -4,17 +4,17 @@
 use ottla_log::internal::tier::RemoteEnd;
 use ottla_tiered_storage::backup::plan::is_restored;
 use ottla_tiered_storage::records::{METADATA_TOPIC, OWNER_TOPIC};
+use ottla_log::metadata::image::LeaderRecoveryState;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::errors::{AppendError, ReadError, StorageError};
+use ottla_log::storage::log::Log;
 
 use super::{Partition, PartitionAppendError, State};
-use crate::metadata::image::LeaderRecoveryState;
-use crate::protocol::batch::Batches;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::follower::Position;
 use crate::replication::gaps::Gaps;
 use crate::replication::host::Host;
 use crate::replication::replica_log::ReplicaLog;
-use crate::storage::errors::{AppendError, ReadError, StorageError};
-use crate::storage::log::Log;
 
 /// Whether an empty log means that a tiered partition has no records. A replica is also empty when it is
 /// new, has lost its disk, was cut below its local start, or was killed during a rebuild.

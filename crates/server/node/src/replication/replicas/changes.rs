@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use ottla_log::internal::is_any_stalled;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::config::LogConfig;
 
 use super::{Replicas, assigned_directory};
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::MetadataImage;
 use crate::replication::detour::{self, Work};
 use crate::replication::partition::Partition;
-use crate::storage::config::LogConfig;
 
 /// What to do with a partition.
 #[derive(Clone, Copy)]

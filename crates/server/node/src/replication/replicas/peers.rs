@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
+use ottla_log::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 use super::Replicas;
-use crate::common::topic_partition::TopicPartition;
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::replication::leader_session::DEBUGGING_REPLICA;
 use crate::replication::peer_offsets::{PeerOffsets, list_offset};
-use crate::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 

@@ -9,12 +9,12 @@ use std::sync::atomic::Ordering;
 
 use ottla_log::internal::tier::TierConfig;
 use tracing::warn;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_log::storage::log::Log;
 
 use super::Replicas;
-use crate::common::topic_partition::TopicPartition;
 use crate::replication::partition::Partition;
 use crate::replication::tier::may_be_switched_off;
-use crate::storage::log::Log;
 
 pub(super) const DRAINING: TierConfig = TierConfig {
     local_retention_ms: -1,

@@ -4,22 +4,21 @@ mod resting;
 
 use std::path::Path;
 
+use ottla_wire::common::clock::{ManualClock, SystemClock};
+use ottla_log::metadata::image::{LeaderRecoveryState, Provenance};
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::{ConfigRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord};
+use ottla_log::storage::log::{AppendOrigin, FetchIsolation};
+use ottla_log::storage::log_dirs::LogDirsOptions;
+use ottla_log::storage::meta_properties::MetaProperties;
+
 use super::*;
-use crate::common::clock::{ManualClock, SystemClock};
-use crate::metadata::image::{LeaderRecoveryState, Provenance};
-use crate::metadata::record::MetadataRecord;
-use crate::protocol::batch::BatchBuilder;
-use crate::protocol::compression::Compression;
-use crate::protocol::messages::{
-    ConfigRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
-};
 use crate::replication::leader::{FollowerFetch, IsrChange};
 use crate::replication::partition::succession::LeaderPatience;
 use crate::replication::partition::{AcceptedIsr, FetchOutcome, FetchParams, FetchedRecords, PartitionAppendError};
 use crate::replication::waiters::Waiter;
-use crate::storage::log::{AppendOrigin, FetchIsolation};
-use crate::storage::log_dirs::LogDirsOptions;
-use crate::storage::meta_properties::MetaProperties;
 
 const BROKER: i32 = 1;
 const TOPIC: Uuid = Uuid::from_u128(1000);

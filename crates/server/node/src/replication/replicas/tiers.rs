@@ -12,15 +12,15 @@ use std::time::Duration;
 use ottla_log::internal::tier::TierConfig;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_log::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use ottla_log::storage::log::Log;
 
 use super::switch_off::DRAINING;
 use super::{Replicas, key_of};
-use crate::common::topic_partition::TopicPartition;
-use crate::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use crate::replication::leader_session::PartitionKey;
 use crate::replication::partition::Partition;
 use crate::replication::tier::{RemoteTier, is_tiered};
-use crate::storage::log::Log;
 
 /// A follower that keeps failing must not make its leader cut the log into tiny segments.
 const ROLL_FOR_FOLLOWERS_AGAIN_MS: u64 = 20_000;

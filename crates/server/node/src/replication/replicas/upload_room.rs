@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use tracing::{error, info};
+use ottla_log::storage::fs;
+use ottla_log::storage::log::Log;
 
 use super::Replicas;
 use crate::replication::partition::Partition;
-use crate::storage::fs;
-use crate::storage::log::Log;
 
 /// A twentieth of a disk stays free, but at most this much.
 const MOST_SPARED_BYTES: u64 = 2 << 30;

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 
 use ottla_record_tools::record_json::write_line;
 use tempfile::TempPath;
+use ottla_client::ErrorCode;
+use ottla_client::internal::Peek;
 
 use super::source::{FETCH_BYTES, Ranges, Scope, Source};
 use crate::browse::job::{Context, Job, Reporter};
-use crate::client::ErrorCode;
-use crate::client::internal::Peek;
 
 /// The most partitions in one fetch.
 const PARTITIONS_AT_ONCE: usize = 64;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
+use ottla_client::admin::Admin;
 
 use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
-use crate::client::admin::Admin;
 use crate::group_status::{Detail, GroupStatus, Tracker, load};
 use crate::group_tools::Kind;
 

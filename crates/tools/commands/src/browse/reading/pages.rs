@@ -7,13 +7,14 @@ use tokio::time::{Instant, sleep};
 
 use super::row::Row;
 pub(in crate::browse) use super::scan::Direction;
+use ottla_client::admin::OffsetSpec;
+use ottla_client::internal::Peek;
+use ottla_client::{ErrorCode, TopicPartition};
+use ottla_wire::common::uuid::Uuid;
+
 use super::scan::{PAGE, Scan};
 use super::source::{Offsets, Ranges, Scope, Source};
 use crate::browse::job::{Context, Reporter};
-use crate::client::admin::OffsetSpec;
-use crate::client::internal::Peek;
-use crate::client::{ErrorCode, TopicPartition};
-use crate::common::uuid::Uuid;
 use crate::rate_meter::Meter;
 
 /// The time between two reports of a long scan, and between two looks at a topic that grows.

@@ -5,10 +5,9 @@
 
 use bytes::Bytes;
 use ottla_record_tools::lens::Lens;
-
-use crate::client::consumer::TimestampType;
-use crate::client::{ConsumerRecord, RecordHeader};
-use crate::exit::excerpt;
+use ottla_client::consumer::TimestampType;
+use ottla_client::{ConsumerRecord, RecordHeader};
+use ottla_cli::exit::excerpt;
 
 /// The bytes that a short row keeps of a key, of a value, and of a header's name or value.
 const KEPT: [usize; 3] = [256, 1024, 96];

@@ -12,10 +12,10 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use ottla_wire::internal::Collect;
+use ottla_client::internal::{Peek, Peeked};
 
 use super::row::Row;
 use super::source::{FETCH_BYTES, Offsets, Ranges, Source};
-use crate::client::internal::{Peek, Peeked};
 
 /// The most rows of one page.
 pub(super) const PAGE: usize = 200;

@@ -5,14 +5,14 @@ use std::ops::Range;
 
 use ottla_record_tools::lens::{Lens, Search};
 use ottla_wire::internal::Collect;
+use ottla_client::admin::OffsetSpec;
+use ottla_client::cluster::AutoCreate;
+use ottla_client::internal::{Peek, Peeked, peek};
+use ottla_client::{ClientError, ConsumerRecord, TopicPartition};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::browse::job::Context;
-use crate::client::admin::OffsetSpec;
-use crate::client::cluster::AutoCreate;
-use crate::client::internal::{Peek, Peeked, peek};
-use crate::client::{ClientError, ConsumerRecord, TopicPartition};
-use crate::common::uuid::Uuid;
-use crate::protocol::error_code::ErrorCode;
 
 /// The most bytes of a response, unless its first batch is larger.
 pub(super) const FETCH_BYTES: usize = 2 << 20;

@@ -6,12 +6,12 @@ use std::time::Duration;
 use ottla_wire::internal::Collect;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_client::{ClientError, TopicPartition};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::MetadataRequest;
 
 use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
-use crate::client::admin::{Admin, IsolationLevel, OffsetSpec};
-use crate::client::{ClientError, TopicPartition};
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::MetadataRequest;
 use crate::rate_meter::Meter;
 
 /// How old the sizes may get. Apache Kafka walks through all its logs to tell them.

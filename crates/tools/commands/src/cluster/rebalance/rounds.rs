@@ -13,25 +13,25 @@ use ottla_balance::{Balancer, Cause, Event, Move, Round, Timers};
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
+use ottla_cli::brokers::Registered;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, ElectionType, TopicPartitionReplica};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::{Exit, one_line};
+use ottla_cli::output::{Format, printable};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
+use ottla_cli::time::utc_text;
 
 use super::show;
 use super::survey::{Survey, topic_partition};
-use crate::brokers::Registered;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, ElectionType, TopicPartitionReplica};
 use crate::cluster::resize::AGAIN;
 use crate::cluster::throttles::Throttles;
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::topic_partition::TopicPartition;
 use crate::counts::counted;
-use crate::exit::{Exit, one_line};
 use crate::moves::progress::{Copied, Progress};
 use crate::moves::start::{PAUSE, start};
 use crate::moves::summary;
-use crate::output::{Format, printable};
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
-use crate::time::utc_text;
 
 const BUSY_PAUSE: Duration = Timers::BUSY_PAUSE;
 

@@ -8,11 +8,11 @@ use indicatif::HumanBytes;
 use ottla_balance::json::{of_hindrance, of_move};
 use ottla_balance::{Cause, Cluster, Hindrance, Measure, Move, Plan, Share};
 use serde_json::{Value, json};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, printable, text};
+use ottla_cli::session::Session;
 
 use crate::moves::ids;
 use crate::moves::summary::Cost;
-use crate::output::{Cut, Format, Table, TableCell, number, print_json, printable, text};
-use crate::session::Session;
 
 /// The most moves that are listed before the question.
 const ANNOUNCED: usize = 20;

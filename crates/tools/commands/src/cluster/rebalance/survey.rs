@@ -12,18 +12,18 @@ use ottla_balance::{Broker, Cause, Cluster, Directory, Meter, Name, Partition, S
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use ottla_cli::brokers::Registered;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec};
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::Request;
-use crate::brokers::Registered;
-use crate::client::ClientError;
-use crate::client::admin::{Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec};
 use crate::cluster::throttles::Throttles;
-use crate::common::pattern::Pattern;
-use crate::common::topic_partition::TopicPartition;
 use crate::moves::disks::counted_size;
 use crate::moves::guard;
 use crate::moves::stalls::MIN_ISR;
-use crate::protocol::error_code::ErrorCode;
 
 /// How long a broker may take to tell its sizes or offsets, unless `--timeout` says otherwise.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);

@@ -3,10 +3,10 @@
 //! Source: `ConsumerGroupCommand.printMembers`.
 
 use serde::Serialize;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::output::{Cut, MISSING, Table, TableCell, number, or_missing, pad, text, widest};
 
-use crate::common::topic_partition::TopicPartition;
 use crate::group_tools::assignment::{as_names, assignment_text};
-use crate::output::{Cut, MISSING, Table, TableCell, number, or_missing, pad, text, widest};
 
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]

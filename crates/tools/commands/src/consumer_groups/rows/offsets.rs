@@ -6,11 +6,11 @@ use std::cmp::Reverse;
 
 use serde::Serialize;
 use serde_json::Value;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::output::{Cut, MISSING, Table, TableCell, Tone, number, or_missing, pad, paint, pieces, printable, text, widest, wrapped};
 
-use crate::common::topic_partition::TopicPartition;
 use crate::group_status::{GroupStatus, PartitionStatus, duration_text};
 use crate::group_tools::lag::{heading, lag_tone};
-use crate::output::{Cut, MISSING, Table, TableCell, Tone, number, or_missing, pad, paint, pieces, printable, text, widest, wrapped};
 
 /// A group with the figures of Kafka's tool.
 #[derive(Serialize)]

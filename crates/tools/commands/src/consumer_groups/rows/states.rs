@@ -3,9 +3,9 @@
 //! Source: `ConsumerGroupCommand.printStates`, `printGroupInfo`.
 
 use serde::Serialize;
+use ottla_cli::output::{Cut, MISSING, Table, TableCell, Tone, number, or_missing, pad, text, widest};
 
 use crate::group_tools::list::GroupListing;
-use crate::output::{Cut, MISSING, Table, TableCell, Tone, number, or_missing, pad, text, widest};
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]

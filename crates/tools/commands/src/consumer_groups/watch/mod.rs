@@ -12,19 +12,19 @@ use std::time::Duration;
 
 use crossterm::event::KeyCode;
 use crossterm::{cursor, queue, terminal};
-use view::View;
+use ottla_cli::args::Options;
+use ottla_client::admin::Admin;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_cli::exit::{Exit, Usage, one_line};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::terminal::own_bytes;
+use ottla_cli::time::utc_text;
 
+use view::View;
 use super::selection::Selection;
-use crate::args::Options;
-use crate::client::admin::Admin;
-use crate::common::clock::{Clock, SystemClock};
-use crate::exit::{Exit, Usage, one_line};
-use crate::output::{Format, print_json};
 use crate::screen::{Event, Screen};
-use crate::session::Session;
-use crate::signals::Signals;
-use crate::terminal::own_bytes;
-use crate::time::utc_text;
 
 /// The time after which a tick without an answer is reported. The client tries again for longer
 /// than that.

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use ottla_wire::internal::Collect;
 use serde::Serialize;
+use ottla_cli::output::{Cut, MISSING, Table, TableCell, Tone, cut, number, or_missing, paint, text};
 
 use crate::consumer_groups::rows::{self, GroupOffsets};
 use crate::group_status::{GroupStatus, Rates, Status, duration_text};
-use crate::output::{Cut, MISSING, Table, TableCell, Tone, cut, number, or_missing, paint, text};
 use crate::rate_meter::Meter;
 
 /// The groups at the last tick.
@@ -168,8 +168,8 @@ fn rate_text(rate: Option<f64>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::admin::GroupState;
     use super::*;
-    use crate::client::admin::GroupState;
     use crate::group_status::tests::{self as samples, sampled};
 
     /// Returns a group that reads the topic `t`, in which each partition ends at `end`.

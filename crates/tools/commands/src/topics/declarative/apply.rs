@@ -8,19 +8,20 @@ use std::io::{self, Write};
 
 use clap::Command;
 use serde_json::json;
+use ottla_cli::args::{self, Options, connection_args, flag};
+use ottla_client::ClientError;
+use ottla_client::admin::Admin;
+use ottla_cli::exit::{Exit, Failure, excerpt, is_broken_pipe};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::tool::Tool;
+use ottla_cli::connect;
 
 use super::file::{self, TopicSpec};
 use super::plan::{self, Action, TopicChange};
 use super::{cluster, requests};
-use crate::args::{self, Options, connection_args, flag};
-use crate::client::ClientError;
-use crate::client::admin::Admin;
 use crate::counts::counted;
-use crate::exit::{Exit, Failure, excerpt, is_broken_pipe};
-use crate::output::{Format, print_json};
-use crate::session::Session;
 use crate::topics::explain::similar_config;
-use crate::{Tool, connect};
 
 pub(crate) const TOOL: Tool = Tool { command, run, ..crate::topics::TOOL };
 

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use ottla_wire::internal::Collect;
 use serde::Serialize;
+use ottla_client::admin::{Admin, ConfigResource, ConfigResourceType};
+use ottla_log::metadata::config::{self, synonyms};
+use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::client::admin::{Admin, ConfigResource, ConfigResourceType};
 use crate::copy::configs::{Configs, own_values, values};
-use crate::metadata::config::{self, synonyms};
-use crate::protocol::error_code::ErrorCode;
 use crate::topics::{description, reassignments};
 
 /// Limits the size of a response, which has about 40 configs for each topic.

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, value};
+use ottla_cli::exit::Exit;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::tool::Tool;
+use ottla_cli::{connect, select};
 
 use super::cluster::{self, TopicState};
-use crate::args::{self, Options, connection_args, value};
-use crate::exit::Exit;
 use crate::keeper::Keeper;
-use crate::output::{Format, print_json};
-use crate::session::Session;
 use crate::topics::candidates;
-use crate::{Tool, connect, select};
 
 pub(crate) const TOOL: Tool = Tool { command, run, ..crate::topics::TOOL };
 

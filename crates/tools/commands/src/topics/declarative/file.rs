@@ -9,9 +9,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::{MessageFormatter, Spanned, UserMessageFormatter};
+use ottla_wire::common::{text, topic_name};
+use ottla_cli::exit::{Failure, excerpt};
 
-use crate::common::{text, topic_name};
-use crate::exit::{Failure, excerpt};
 use crate::units;
 
 const MAX_BYTES: usize = 32 << 20;

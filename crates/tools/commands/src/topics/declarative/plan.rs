@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use serde::Serialize;
+use ottla_cli::exit::Failure;
+use ottla_log::metadata::config;
+use ottla_cli::output::{Tone, paint, printable};
 
 use super::cluster::{TopicState, is_throttle};
 use super::file::TopicSpec;
 use crate::copy::configs::Configs;
-use crate::exit::Failure;
 use crate::losses::config_loss;
-use crate::metadata::config;
-use crate::output::{Tone, paint, printable};
 use crate::units;
 
 /// How one topic differs from the file. It serializes as an entry of `--output json`.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, NewPartitions, NewTopic, Results};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::file::TopicSpec;
 use super::plan::{Action, TopicChange};
-use crate::client::ClientError;
-use crate::client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, NewPartitions, NewTopic, Results};
-use crate::protocol::error_code::ErrorCode;
 
 /// A controller rejects an operation that writes more than 10,000 metadata records
 /// (`QuorumController.MAX_RECORDS_PER_USER_OP`). This leaves room for configs that it adds itself.

@@ -4,12 +4,13 @@
 use std::fs::File;
 use std::path::Path;
 
+use ottla_wire::common::inert;
+use ottla_cli::exit::{Failure, excerpt};
+use ottla_log::metadata::config;
+use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
 use super::file::{self, TopicSpec};
 use super::requests::{batches, records_to_create};
-use crate::common::inert;
-use crate::exit::{Failure, excerpt};
-use crate::metadata::config;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use crate::topics::explain::similar_config;
 
 /// Returns the topics of a file, in batches that each fit into one request.

@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Write;
 
+use ottla_cli::exit::{Failure, Usage};
+use ottla_wire::common::suggest;
+use ottla_cli::terminal::own_bytes;
+use ottla_cli::time::TimeFormat;
+
 use super::{FormatError, KEYS};
 use crate::console_consumer::deserializer::{self, Deserializer};
 use crate::console_consumer::look::Look;
-use crate::exit::{Failure, Usage};
 use crate::readable::Layout;
-use crate::suggest;
 use crate::template::Field;
-use crate::terminal::own_bytes;
-use crate::time::TimeFormat;
 use crate::to_print::{Shown, ToPrint};
 
 /// The default formatter, which prints the chosen columns in a fixed order.

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::session::Session;
 
 use super::{End, Reading, not_read, notices, now_ms};
-use crate::common::topic_partition::TopicPartition;
 use crate::console_consumer::waiting::IdleMember;
-use crate::session::Session;
 
 /// After this time without a record, a search has probably read all that there is.
 const CAUGHT_UP: Duration = Duration::from_secs(2);

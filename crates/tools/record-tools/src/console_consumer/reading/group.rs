@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use ottla_client::consumer::ConsumerRecord;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::session::Session;
+
 use super::{End, Reading};
-use crate::client::consumer::ConsumerRecord;
-use crate::common::topic_partition::TopicPartition;
-use crate::session::Session;
 use crate::to_print::ToPrint;
 
 impl Reading<'_> {

@@ -8,17 +8,17 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use tokio::time::timeout;
+use ottla_client::admin::OffsetSpec;
+use ottla_client::internal::observe_fetches;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::session::Session;
 
 use super::{End, Reading};
-use crate::client::admin::OffsetSpec;
-use crate::client::internal::observe_fetches;
-use crate::common::topic_partition::TopicPartition;
 use crate::console_consumer::options::Start;
 use crate::console_consumer::partitions;
 use crate::console_consumer::progress::record_count;
 use crate::console_consumer::transactions::Counts;
-use crate::protocol::error_code::ErrorCode;
-use crate::session::Session;
 
 /// How often a waiting consumer checks for notices, and how long the screen is empty without one.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);

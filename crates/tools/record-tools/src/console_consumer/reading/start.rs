@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
+use ottla_client::admin::OffsetSpec;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
 
 use super::{End, Reading, not_read, now_ms};
-use crate::client::admin::OffsetSpec;
-use crate::common::topic_partition::TopicPartition;
 use crate::console_consumer::options::Start;
 use crate::console_consumer::partitions::{self, Choice, Found, Source};
 use crate::console_consumer::tail::{self, Extent, Sieve};
-use crate::exit::Failure;
-use crate::session::Session;
 
 /// How often to look for a topic if Kafka's tool would wait for it.
 const AGAIN: Duration = Duration::from_millis(200);

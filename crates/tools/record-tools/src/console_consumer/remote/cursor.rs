@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_tiered_storage::{AbortedTxn, History, RemoteError, RemoteStorage};
-
-use crate::client::consumer::ConsumerRecord;
-use crate::protocol::batch::{BatchHeader, BatchView, Batches};
+use ottla_client::consumer::ConsumerRecord;
+use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches};
 
 const READ_SIZE: usize = 1 << 20;
 

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
+use ottla_wire::common::uuid::Uuid;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_cli::time;
 
-use crate::common::uuid::Uuid;
 use crate::console_consumer::options::Request;
 use crate::console_consumer::partitions::{Choice, Finder, Source};
-use crate::exit::Failure;
 use crate::remote_options::{explained, no_segments};
-use crate::session::Session;
-use crate::time;
 
 pub(super) async fn histories(session: &mut Session, request: &Request, storage: &RemoteStorage) -> anyhow::Result<Vec<History>> {
     let finder = Finder::new(&request.source, Choice::All, false)?;

@@ -7,11 +7,11 @@ use std::ops::Range;
 use memchr::memmem;
 use unicode_segmentation::UnicodeSegmentation;
 use unicode_width::UnicodeWidthStr;
+use ottla_cli::output::{Cut, cut};
+use ottla_cli::terminal::printable;
 
 use super::Typed;
 use super::keys::{self, Key, Motion};
-use crate::output::{Cut, cut};
-use crate::terminal::printable;
 
 const HISTORY_LINES: usize = 100;
 const UNDO_STEPS: usize = 100;

@@ -8,12 +8,12 @@ use std::collections::HashSet;
 use anyhow::{Context, bail};
 use csv::{ByteRecord, Reader, StringRecord};
 use ottla_schema::Schema;
+use ottla_wire::common::text;
+use ottla_cli::exit::excerpt;
 
 use super::csv_layout::{self, Settings, filled_cells};
 use super::csv_types::{CellType, FieldTypes};
 use super::stream::{Item, Stream};
-use crate::common::text;
-use crate::exit::excerpt;
 
 pub(super) fn split(stream: &mut Stream, settings: Settings, key_field: Option<&str>, schema: Option<&dyn Schema>) -> anyhow::Result<()> {
     stream.size_advice = "check for an unclosed quote, or raise the limit with --command-property";

@@ -4,11 +4,11 @@ use std::io::{BufRead, BufReader, Read};
 
 use anyhow::anyhow;
 use regex::bytes::Regex;
+use ottla_wire::common::text::{self, Utf8Reader};
+use ottla_cli::exit::Usage;
 
 use super::json_values;
 use super::stream::{Item, Stream};
-use crate::common::text::{self, Utf8Reader};
-use crate::exit::Usage;
 use crate::readable;
 
 #[derive(Clone, Debug)]

@@ -10,9 +10,9 @@ use anyhow::{anyhow, bail};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
+use ottla_cli::exit::excerpt;
 
 use super::stream::{Item, Stream};
-use crate::exit::excerpt;
 use crate::json_tokens::Tokens;
 
 pub(super) fn split(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {

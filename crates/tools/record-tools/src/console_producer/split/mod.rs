@@ -17,12 +17,12 @@ use tokio::sync::mpsc;
 
 use delimited::Delimiter;
 pub(super) use stream::Item;
-use stream::Stream;
+use ottla_cli::args::Options;
+use ottla_wire::common::text::{self, Utf8Reader};
+use ottla_cli::exit::{Failure, Usage};
 
+use stream::Stream;
 use super::source::{STDIN, Source};
-use crate::args::Options;
-use crate::common::text::{self, Utf8Reader};
-use crate::exit::{Failure, Usage};
 use crate::template;
 
 /// How many batches can wait for the sender.

@@ -7,8 +7,7 @@ use std::borrow::Cow;
 use std::io::{self, Read};
 
 use tokio::sync::mpsc;
-
-use crate::common::text;
+use ottla_wire::common::text;
 
 /// The number of bytes in one read, and roughly the most in one batch.
 const CHUNK: usize = 64 << 10;

@@ -1,12 +1,13 @@
 //! Tests of heartbeats in a consumer group: joining, reconciliation, fencing, static members,
 //! regular expressions.
 
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+
 use super::*;
 use crate::group::GroupRecord;
 use crate::group::modern::MemberState;
 use crate::group::validate_consumer_group_heartbeat;
-use crate::metadata::delta::MetadataDelta;
-use crate::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 
 fn error(response: &ConsumerGroupHeartbeatResponse) -> ErrorCode {
     ErrorCode::from_code(response.error_code)
@@ -173,14 +174,14 @@ fn a_group_with_its_own_session_timeout_obeys_it_within_the_bounds() {
     let mut h = harness();
     let mut delta = MetadataDelta::new(std::sync::Arc::clone(h.shard.topics().image()));
     let mut set = |name: &str, value: &str| {
-        let record = crate::protocol::messages::ConfigRecord {
+        let record = ottla_wire::protocol::messages::ConfigRecord {
             resource_type: 32,
             resource_name: "g".to_owned(),
             name: name.to_owned(),
             value: Some(value.to_owned()),
             ..Default::default()
         };
-        delta.replay(&crate::metadata::record::MetadataRecord::Config(record)).expect("a record that fits");
+        delta.replay(&ottla_log::metadata::record::MetadataRecord::Config(record)).expect("a record that fits");
     };
     set("consumer.session.timeout.ms", "50000");
     set("consumer.heartbeat.interval.ms", "99000");

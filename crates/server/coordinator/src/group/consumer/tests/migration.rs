@@ -1,12 +1,13 @@
 //! Tests of groups that change their protocol while they have members: classic to consumer and
 //! back.
 
+use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
+use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse};
+
 use super::*;
 use crate::group::config::MigrationPolicy;
 use crate::group::{ClassicGroupState, GroupType};
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use crate::protocol::messages::{ConsumerProtocolAssignment, HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse};
 
 impl Harness {
     fn answered_join(&mut self, waiter: WaiterId) -> JoinGroupResponse {
@@ -64,7 +65,7 @@ impl Harness {
 }
 
 fn foo_assignment(partitions: &[i32]) -> Bytes {
-    let topic = crate::protocol::messages::consumer_protocol_assignment::TopicPartition {
+    let topic = ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition {
         topic: "foo".to_owned(),
         partitions: partitions.to_vec(),
         ..Default::default()

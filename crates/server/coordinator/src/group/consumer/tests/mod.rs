@@ -9,17 +9,15 @@ mod sim;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ottla_wire::protocol::codec::{Message, Writer};
+use ottla_wire::protocol::messages::consumer_group_heartbeat_request::TopicPartitions as RequestTopicPartitions;
+use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse};
 
 use super::*;
 use crate::group::modern::TopicPartitions;
 use crate::group::tests::Harness;
 use crate::group::{Effects, Group, GroupCoordinatorConfig, ParkedResponse, WaiterId, subscription};
-use crate::protocol::codec::{Message, Writer};
-use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions as RequestTopicPartitions;
-use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use crate::protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse,
-};
 
 const FOO: Uuid = Uuid::from_u128(0xf00);
 const BAR: Uuid = Uuid::from_u128(0xba4);
@@ -128,7 +126,7 @@ impl Harness {
     }
 }
 
-fn assigned(assignment: crate::protocol::messages::consumer_group_heartbeat_response::Assignment) -> TopicPartitions {
+fn assigned(assignment: ottla_wire::protocol::messages::consumer_group_heartbeat_response::Assignment) -> TopicPartitions {
     assignment.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect()
 }
 

@@ -3,18 +3,17 @@
 //! without the end of its log. Each invariant has its own function and is checked after every step.
 //! A failure names its seed.
 
+use ottla_wire::common::histories;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ottla_wire::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, HeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest};
+
 use super::invariants::{epochs_are_in_order, every_member_has_a_session, one_owner_per_partition, what_follows_from_members_does};
 use super::*;
-use crate::common::histories;
-use crate::common::random::Random;
 use crate::group::modern::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 use crate::group::tests::acknowledged::Acknowledged;
 use crate::group::{AfterCommit, ClassicGroupState};
-use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use crate::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
-use crate::protocol::messages::{
-    ConsumerProtocolAssignment, HeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
-};
 use crate::runtime::Shard;
 
 const TOPICS: [&str; 4] = ["t0", "t1", "t2", "t3"];
@@ -532,7 +531,7 @@ impl Sim {
             }
         }
         let encode = |(member_id, topics): (&str, BTreeMap<&str, Vec<i32>>)| {
-            let topic = |(topic, partitions): (&str, Vec<i32>)| crate::protocol::messages::consumer_protocol_assignment::TopicPartition {
+            let topic = |(topic, partitions): (&str, Vec<i32>)| ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition {
                 topic: topic.to_owned(),
                 partitions,
                 ..Default::default()

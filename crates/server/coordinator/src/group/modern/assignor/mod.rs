@@ -16,9 +16,10 @@ pub use range::RangeAssignor;
 pub use simple::SimpleAssignor;
 pub use uniform::UniformAssignor;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::MetadataImage;
+
 use super::{SubscriptionType, TopicPartitions};
-use crate::common::uuid::Uuid;
-use crate::metadata::image::MetadataImage;
 
 /// Why no assignment could be computed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::uuid::Uuid;
+
 use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, TopicPartitions};
-use crate::common::uuid::Uuid;
 
 /// `range`.
 #[derive(Debug)]

@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use ottla_wire::common::uuid::Uuid;
+
 use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, SubscriptionType, TopicPartitions};
-use crate::common::uuid::Uuid;
 
 /// Kafka's `simple`.
 #[derive(Clone, Copy, Debug)]
@@ -118,12 +119,13 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
 mod tests {
     use std::sync::Arc;
 
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::{MetadataImage, Provenance};
+    use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
+
     use super::super::MemberSpec;
     use super::*;
     use crate::group::modern::assignor::SubscriptionType::{Heterogeneous, Homogeneous};
-    use crate::metadata::delta::MetadataDelta;
-    use crate::metadata::image::{MetadataImage, Provenance};
-    use crate::protocol::messages::{PartitionRecord, TopicRecord};
 
     const T1: Uuid = Uuid::from_u128(1);
     const T2: Uuid = Uuid::from_u128(2);

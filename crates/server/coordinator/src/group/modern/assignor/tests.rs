@@ -1,5 +1,6 @@
+use ottla_wire::common::random::Random;
+
 use super::*;
-use crate::common::random::Random;
 use crate::group::tests::image_with_topics;
 
 const A: Uuid = Uuid::from_u128(0xa);

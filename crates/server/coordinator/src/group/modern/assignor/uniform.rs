@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::uuid::Uuid;
+
 use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, SubscriptionType, TopicPartitions, uniform_heterogeneous};
-use crate::common::uuid::Uuid;
 
 /// `uniform`.
 #[derive(Debug)]

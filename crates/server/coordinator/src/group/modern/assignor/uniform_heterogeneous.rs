@@ -10,9 +10,9 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::Collect;
+use ottla_wire::common::uuid::Uuid;
 
 use super::{GroupSpec, PartitionAssignorError, TopicPartitions};
-use crate::common::uuid::Uuid;
 
 /// The limit of rounds over all topics. With overlapping subscriptions it can take many rounds to
 /// reach a balance.

@@ -1,10 +1,9 @@
 //! Tests of the descriptions of topologies.
 
+use ottla_wire::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest as Update;
+use ottla_wire::protocol::messages::streams_group_topology_description_update_request::{TopologyDescriptionNode, TopologyDescriptionSubtopology};
+
 use super::*;
-use crate::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest as Update;
-use crate::protocol::messages::streams_group_topology_description_update_request::{
-    TopologyDescriptionNode, TopologyDescriptionSubtopology,
-};
 
 fn update(name: &str, node_type: i8) -> Update {
     let mut update = Update { group_id: "g".to_owned(), member_id: "a".to_owned(), topology_epoch: 1, ..Default::default() };

@@ -8,19 +8,18 @@ mod static_members;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::{Endpoint, KeyValue, Subtopology, TaskIds, TaskOffset, TopicInfo, Topology};
+use ottla_wire::protocol::messages::streams_group_heartbeat_response as heartbeat_response;
+use ottla_wire::protocol::messages::{OffsetCommitRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+
 use super::tasks::{TaskSets, Tasks};
 use super::*;
-use crate::common::uuid::Uuid;
 use crate::group::config::{Bounded, GroupCoordinatorConfig};
 use crate::group::modern::topics::TopicsDelta;
 use crate::group::records::GroupRecord;
 use crate::group::tests::{Harness, image_with_topics};
 use crate::group::{Group, GroupShard};
-use crate::protocol::messages::streams_group_heartbeat_request::{
-    Endpoint, KeyValue, Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
-};
-use crate::protocol::messages::streams_group_heartbeat_response as heartbeat_response;
-use crate::protocol::messages::{OffsetCommitRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 const SOURCE: &str = "in";
 pub(super) const CHANGELOG: &str = "app-store-changelog";
@@ -473,7 +472,7 @@ fn groups_of_other_types_stay_what_they_are_unless_they_are_empty() {
     let mut h = harness(0);
     let waiter = h.send_join(h.join_request(""));
     let _ = h.answers.remove(&waiter);
-    h.send_join(crate::protocol::messages::JoinGroupRequest { group_instance_id: Some("i".to_owned()), ..h.join_request("") });
+    h.send_join(ottla_wire::protocol::messages::JoinGroupRequest { group_instance_id: Some("i".to_owned()), ..h.join_request("") });
     let refused = beat(&mut h, &mut Client::new("a", "p"));
     assert_eq!(error(&refused), (ErrorCode::GroupIdNotFound, "Group g is not a streams group."));
 }
@@ -567,7 +566,7 @@ fn the_log_tells_what_the_group_is() {
     assert_eq!(durable(group(&again.shard)), durable(group(&h.shard)));
     // A compacted log may have the records in any order, and tombstones of things that do not
     // exist.
-    let mut shard = GroupShard::new(GroupCoordinatorConfig::default(), Arc::default(), crate::common::random::Random::new(1));
+    let mut shard = GroupShard::new(GroupCoordinatorConfig::default(), Arc::default(), ottla_wire::common::random::Random::new(1));
     let mut latest = BTreeMap::new();
     for (key, value) in &h.log {
         latest.insert(key.clone(), value.clone());

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::path::PathBuf;
 
+use ottla_wire::protocol::batch::{BatchHeader, BatchView};
+
 use super::super::CheckedLog;
 use super::{Replica, records};
-use crate::protocol::batch::{BatchHeader, BatchView};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::scan::{Headers, Located, Next};

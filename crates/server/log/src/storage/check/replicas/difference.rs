@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::batches::ReplicaBatches;
-use crate::common::topic_partition::TopicPartition;
 
 /// A difference between the replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

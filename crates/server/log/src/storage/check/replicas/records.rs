@@ -1,7 +1,7 @@
 //! Compares what a reader finds in two forms of a batch, of which compaction may have removed
 //! records.
 
-use crate::protocol::batch::{BatchHeader, BatchView};
+use ottla_wire::protocol::batch::{BatchHeader, BatchView};
 
 /// Returns whether the batches are of the same offsets, and every record that is in both is the
 /// same. A record that cannot be read agrees with everything; the check of its log reports it.

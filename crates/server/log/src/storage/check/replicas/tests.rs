@@ -1,6 +1,7 @@
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchViewMut, Batches};
+
 use super::*;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::batch::{BatchViewMut, Batches};
 use crate::storage::check::Checker;
 use crate::storage::checkpoint::{CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, offsets_text};
 use crate::storage::cleaner::tests::{batch, clean_within, compacted};

@@ -115,7 +115,7 @@ fn a_power_cut_after_compaction_loses_no_value_that_was_synced() {
         let _ = clean_within(&log, &fixture.clock, 1 << 20);
         fs::faults::clear();
         drop(log);
-        disk.cut_power(&mut crate::common::random::Random::new(seed));
+        disk.cut_power(&mut ottla_wire::common::random::Random::new(seed));
         let log = Log::open(LogOptions { recovery_point, ..options() }).expect("opened");
         log.update_high_watermark(log.log_end_offset());
         let values = super::last_values(committed(&log, 1000));

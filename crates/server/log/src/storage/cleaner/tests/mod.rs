@@ -6,10 +6,11 @@ mod swap;
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::clock::ManualClock;
+use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord, ControlRecordType, Record, TimestampType};
+use ottla_wire::protocol::compression::Compression;
+
 use super::*;
-use crate::common::clock::ManualClock;
-use crate::protocol::batch::{BatchBuilder, ControlRecord, ControlRecordType, Record, TimestampType};
-use crate::protocol::compression::Compression;
 use crate::storage::config::{CleanupPolicy, LogConfig};
 use crate::storage::log::tests::{Fixture, START_MS, bytes_of, produce, records_from};
 use crate::storage::log::{AppendOrigin, FetchIsolation};

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_wire::protocol::batch::{BatchHeader, Batches};
+
 use super::{batch, clean, committed, compacted, end_transaction};
-use crate::protocol::batch::{BatchHeader, Batches};
 use crate::storage::log::FetchIsolation;
 use crate::storage::log::tests::{bytes_of, produce};
 

@@ -1,8 +1,9 @@
 use std::sync::atomic::AtomicU64;
 
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+
 use super::*;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
 use crate::storage::fs::faults::{self, Disk};
 use crate::storage::log::tests::{Fixture, START_MS, plain_batch, records_from};
 use crate::storage::log::{AppendOrigin, FetchIsolation, LogOptions};

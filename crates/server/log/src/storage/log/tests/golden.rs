@@ -5,9 +5,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_wire::common::clock::ManualClock;
+use ottla_wire::common::topic_partition::TopicPartition;
+
 use super::records_from;
-use crate::common::clock::ManualClock;
-use crate::common::topic_partition::TopicPartition;
 use crate::storage::config::LogConfig;
 use crate::storage::fs;
 use crate::storage::log::{EARLIEST_TIMESTAMP, FetchIsolation, LATEST_TIMESTAMP, Log, LogOptions, MAX_TIMESTAMP};

@@ -4,11 +4,12 @@ mod files;
 mod golden;
 mod transactions;
 
+use ottla_wire::common::clock::ManualClock;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchView, Batches, ControlRecord, Record};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::records::Records;
+
 use super::*;
-use crate::common::clock::ManualClock;
-use crate::protocol::batch::{BatchBuilder, BatchView, Batches, ControlRecord, Record};
-use crate::protocol::compression::Compression;
-use crate::protocol::records::Records;
 use crate::storage::checkpoint;
 use crate::storage::config::{CleanupPolicy, TimestampType};
 use crate::storage::errors::{AppendError, ReadError};

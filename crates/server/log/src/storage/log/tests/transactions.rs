@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::batch::{BatchBuilder, Batches, ControlRecord};
+use ottla_wire::protocol::compression::Compression;
+
 use super::{Fixture, START_MS, bytes_of};
-use crate::common::random::Random;
-use crate::protocol::batch::{BatchBuilder, Batches, ControlRecord};
-use crate::protocol::compression::Compression;
 use crate::storage::config::LogConfig;
 use crate::storage::errors::AppendError;
 use crate::storage::log::{AppendOrigin, AppendTransaction, FetchIsolation, LeaderAppend, Log, LogOptions, VerificationGuard};
@@ -170,7 +171,7 @@ fn expected(written: &[Written]) -> (Vec<String>, i64) {
 
 #[test]
 fn readers_see_whole_transactions_in_histories_with_restarts_crashes_and_cuts() {
-    crate::common::histories::play("readers_see_whole_transactions_in_histories", 15, |seed| {
+    ottla_wire::common::histories::play("readers_see_whole_transactions_in_histories", 15, |seed| {
         let mut random = Random::new(seed);
         let fixture = Fixture::new(LogConfig { segment_bytes: 400, index_interval_bytes: 0, ..LogConfig::default() });
         let mut log = fixture.open();

@@ -5,15 +5,15 @@
 //! without them. Kafka always waits.
 
 use tokio::time::{Instant, timeout_at};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::records::Records;
 
 use super::{Found, Limits, Pass, find, params_of, read, with_records};
 use crate::broker::context::Broker;
 use crate::broker::fetch_session::FetchContext;
 use crate::broker::remote_reads::Round;
 use crate::broker::request_context::RequestContext;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::fetch_response::PartitionData;
-use crate::protocol::records::Records;
 use crate::replication::waiters::Waiter;
 
 fn is_remote(data: &PartitionData) -> bool {

@@ -2,26 +2,25 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::Provenance;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
+use ottla_wire::protocol::messages::{BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord};
+use ottla_log::storage::log::AppendOrigin;
+
 use super::*;
 use crate::broker::config::{BrokerConfig, SecurityProtocol};
 use crate::broker::node::server::Server;
 use crate::broker::request_context::{ListenerKind, Principal, Waited};
-use crate::common::clock::SystemClock;
-use crate::common::uuid::Uuid;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::Provenance;
-use crate::metadata::publisher::Publisher;
-use crate::metadata::record::MetadataRecord;
-use crate::protocol::api_key::ApiKey;
-use crate::protocol::batch::BatchBuilder;
-use crate::protocol::compression::Compression;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
-use crate::protocol::messages::{
-    BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
-};
 use crate::replication::follower::EpochEnd;
 use crate::replication::leader_session::HURRY_EPOCH;
-use crate::storage::log::AppendOrigin;
 
 const TOPIC: Uuid = Uuid::from_u128(0x7070);
 const PARTITIONS: i32 = 8;

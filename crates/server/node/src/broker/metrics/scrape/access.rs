@@ -1,9 +1,9 @@
 //! Metrics of the authorizer, if the node has one. Source: `StandardAuthorizer`.
 
 use ottla_service::exposition::{Exposition, Labels};
+use ottla_log::metadata::image::MetadataImage;
 
 use crate::broker::context::Node;
-use crate::metadata::image::MetadataImage;
 
 pub(super) fn authorizer(out: &mut Exposition, node: &Node, image: &MetadataImage) {
     let Some(control) = &node.access_control else { return };

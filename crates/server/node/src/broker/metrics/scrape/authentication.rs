@@ -1,11 +1,11 @@
 //! Metrics about logins and certificates. Sources: `Selector.SelectorMetrics`, `SocketServer`.
 
 use ottla_service::exposition::{Exposition, Labels};
+use ottla_security::tls::ServerTls;
 
 use crate::broker::authentication::Outcome;
 use crate::broker::config::METRICS_LISTENER;
 use crate::broker::context::Node;
-use crate::security::tls::ServerTls;
 
 const DAY_MS: f64 = 86_400_000.0;
 

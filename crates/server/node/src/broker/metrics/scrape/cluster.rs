@@ -3,12 +3,12 @@
 //! `BrokerServerMetrics`.
 
 use ottla_service::exposition::{Exposition, Labels};
+use ottla_log::metadata::image::MetadataImage;
 
 use super::flag;
 use crate::broker::context::Node;
 use crate::broker::metrics::recent::Readings;
 use crate::broker::quorum::QuorumDescription;
-use crate::metadata::image::MetadataImage;
 
 /// Kafka's numbers for the states of a broker. Source: `BrokerState`.
 const STARTING: f64 = 1.0;

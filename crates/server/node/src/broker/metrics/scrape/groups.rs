@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use ottla_client::TopicPartition;
 use ottla_client::internal::lag::Position;
 use ottla_service::exposition::{Exposition, Labels};
+use ottla_wire::common::topic_name;
+use ottla_coordinator::group::GroupType;
 
 use super::{log_offsets, next_records};
 use crate::broker::context::Broker;
 use crate::broker::coordinators::group::GroupSize;
-use crate::common::topic_name;
-use crate::coordinator::group::GroupType;
 
 /// For each gauge: the end of its name, the state that it counts, and its help text.
 const CLASSIC_GROUPS_BY_STATE: [(&str, &str, &str); 4] = [

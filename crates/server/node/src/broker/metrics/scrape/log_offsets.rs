@@ -10,12 +10,12 @@ use ottla_client::internal::lag::LogOffsets;
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::ListOffsetsRequest;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use crate::broker::context::Broker;
 use crate::broker::inter_broker::Leader;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::ListOffsetsRequest;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 /// How long a scrape waits for the leaders, which it asks all at once.
 const TIMEOUT: Duration = Duration::from_secs(1);

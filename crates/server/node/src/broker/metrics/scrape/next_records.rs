@@ -12,15 +12,15 @@ use ottla_client::internal::BoxFuture;
 use ottla_client::internal::lag::{Fetcher, Fetches, PartitionFetches, Position, Scanner, fetch_request, join_until};
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::messages::fetch_request::FetchPartition;
+use ottla_wire::protocol::messages::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
+use ottla_wire::protocol::records::Records;
+use ottla_log::storage::log::FetchIsolation;
 
 use crate::broker::context::Broker;
 use crate::broker::inter_broker::Leader;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::messages::fetch_request::FetchPartition;
-use crate::protocol::messages::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
-use crate::protocol::records::Records;
 use crate::replication::replicas::Replicas;
-use crate::storage::log::FetchIsolation;
 
 /// The limits of one scrape.
 const TIMEOUT: Duration = Duration::from_millis(500);

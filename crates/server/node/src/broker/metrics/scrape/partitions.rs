@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use ottla_service::exposition::{Distribution, Exposition, Labels};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
+use ottla_log::storage::log::{ActiveProducer, Log};
 
 use super::flag;
 use crate::broker::context::Broker;
 use crate::broker::metrics::recent::Readings;
-use crate::common::topic_partition::TopicPartition;
-use crate::metadata::image::{MetadataImage, PartitionRegistration};
-use crate::storage::log::{ActiveProducer, Log};
 
 /// How much longer than `transaction.max.timeout.ms` a transaction may be open before it counts as
 /// late. Source: `ProducerStateManager.LATE_TRANSACTION_BUFFER_MS`.

@@ -2,14 +2,14 @@
 //! `RequestMetrics`, `BrokerTopicMetrics`.
 
 use ottla_service::exposition::{Distribution, Exposition, Labels};
+use ottla_wire::common::histogram::Observations;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::api_key::Api;
 
 use crate::broker::context::Broker;
 use crate::broker::metrics::recent::Readings;
 use crate::broker::metrics::requests::ApiReading;
 use crate::broker::metrics::topics;
-use crate::common::histogram::Observations;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::api_key::Api;
 
 pub(super) fn requests(out: &mut Exposition, now: &Readings, earlier: &Readings) {
     let labels = |api: &ApiReading| Labels::one("request", api.name);

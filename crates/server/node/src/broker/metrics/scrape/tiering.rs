@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use ottla_tiered_storage::report::PartitionReport;
 use ottla_service::exposition::{Exposition, Labels};
+use ottla_log::metadata::image::MetadataImage;
 
 use super::flag;
 use crate::broker::context::Broker;
 use crate::broker::remote_reads::{Fetches, RemoteReads};
 use crate::broker::tier_report;
 use crate::broker::tiering::{PartitionStatus, Status, TopicCounters};
-use crate::metadata::image::MetadataImage;
 
 const TOPICS: &str = "kafka_server_brokertopicmetrics_";
 const MANAGER: &str = "kafka_log_remote_remotelogmanager_";

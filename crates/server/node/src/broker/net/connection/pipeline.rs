@@ -12,13 +12,14 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Instant;
 
+use ottla_wire::protocol::api_key::Api;
+
 use super::{respond, turn_away};
 use crate::broker::context::Role;
 use crate::broker::dispatch::{self, DispatchError, Handled};
 use crate::broker::net::login::Session;
 use crate::broker::net::socket::Socket;
 use crate::broker::request_context::Peer;
-use crate::protocol::api_key::Api;
 
 /// The most requests of a connection that wait at the same time. Kafka's producers send five.
 const MAX_WAITING: usize = 8;

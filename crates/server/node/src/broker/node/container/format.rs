@@ -11,15 +11,15 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Error, bail};
 use ottla_wire::internal::Collect;
 use tempfile::NamedTempFile;
+use ottla_wire::common::config_providers;
+use ottla_log::metadata::config::container::{Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
+use ottla_log::metadata::config::directory_names;
+use ottla_log::metadata::config::variables::CLUSTER_ID;
+use ottla_log::storage::meta_properties::META_PROPERTIES;
 
 use super::say;
 use crate::broker::config::BrokerConfig;
 use crate::broker::node::{founding, missing_disk};
-use crate::common::config_providers;
-use crate::metadata::config::container::{Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
-use crate::metadata::config::directory_names;
-use crate::metadata::config::variables::CLUSTER_ID;
-use crate::storage::meta_properties::META_PROPERTIES;
 
 /// The cluster id of `apache/kafka`, for containers that are told none.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";

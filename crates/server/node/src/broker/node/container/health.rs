@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use ottla_wire::common::config_providers;
 
 use crate::broker::config::{BrokerConfig, Endpoint, SecurityProtocol};
 use crate::broker::net::ports::is_wildcard;
-use crate::common::config_providers;
 
 /// The properties that say where a node listens.
 const ADDRESSES: [&str; 11] = [

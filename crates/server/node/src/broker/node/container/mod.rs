@@ -14,14 +14,14 @@ use std::process::{self, ExitCode};
 use anyhow::{Context, anyhow};
 use clap::{Arg, Command, value_parser};
 use ottla_wire::internal::Collect;
+use ottla_wire::common::errors::one_line;
+use ottla_wire::common::loggers::checked_filter;
+use ottla_wire::common::properties;
+use ottla_log::metadata::config::container::{IN_CONTAINER, INITIAL_CONTROLLERS, Variables, brokers_asked_for};
 
 use super::loggers::AUTHORIZER;
 use super::serve::advice;
 use crate::broker::config::{BrokerConfig, ONE_REPLICA};
-use crate::common::errors::one_line;
-use crate::common::loggers::checked_filter;
-use crate::common::properties;
-use crate::metadata::config::container::{IN_CONTAINER, INITIAL_CONTROLLERS, Variables, brokers_asked_for};
 
 /// Returns the command line. It is hidden, because only the scripts of the image use it.
 pub fn command() -> Command {

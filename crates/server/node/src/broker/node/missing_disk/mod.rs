@@ -15,12 +15,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use tracing::{info, warn};
+use ottla_log::storage::meta_properties::{META_PROPERTIES, MetaProperties};
 
 use self::mounts::Mounts;
 use self::notes::Notes;
 use super::founding;
 use crate::broker::config::BrokerConfig;
-use crate::storage::meta_properties::{META_PROPERTIES, MetaProperties};
 
 /// How the user of `ottla serve` says that the empty directory is meant.
 pub(super) const ON_PURPOSE: &str = "run 'ottla serve' once with --new-cluster to found a new, empty cluster";

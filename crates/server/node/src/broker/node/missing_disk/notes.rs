@@ -9,11 +9,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use ottla_wire::common::inert::shell_word;
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::fs;
+use ottla_log::storage::meta_properties::META_PROPERTIES;
+
 use super::mounts::{Mounts, Place, resolve};
-use crate::common::inert::shell_word;
-use crate::storage::errors::StorageError;
-use crate::storage::fs;
-use crate::storage::meta_properties::META_PROPERTIES;
 
 /// The extension of the hard link.
 const LINK: &str = "link";

@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::Endpoint;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use ottla_wire::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest};
+
 use super::*;
 use crate::broker::controller_link::death_watch;
 use crate::broker::node::full_disks;
 use crate::broker::node::server::Server;
 use crate::broker::quorum::BrokerOptions;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::Endpoint;
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest};
 
 impl Cluster {
     fn node(&self, index: usize) -> &Arc<Node> {

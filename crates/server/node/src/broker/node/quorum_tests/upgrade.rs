@@ -1,9 +1,10 @@
 //! Static quorums whose kraft.version is upgraded.
 
+use ottla_wire::protocol::messages::UpdateFeaturesRequest;
+use ottla_wire::protocol::messages::update_features_request::FeatureUpdateKey;
+use ottla_log::raft::control::{RaftRecord, control_batch, read_batches};
+
 use super::*;
-use crate::protocol::messages::UpdateFeaturesRequest;
-use crate::protocol::messages::update_features_request::FeatureUpdateKey;
-use crate::raft::control::{RaftRecord, control_batch, read_batches};
 
 const KRAFT_VERSION: (&str, i16) = ("kraft.version", 1);
 

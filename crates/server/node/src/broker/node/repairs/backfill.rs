@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use ottla_log::internal::{RepairError, Source};
 use tracing::info;
+use ottla_wire::protocol::batch::Batches;
+use ottla_log::storage::log::Log;
 
 use super::peer::Peer;
 use crate::broker::context::Broker;
-use crate::protocol::batch::Batches;
 use crate::replication::partition::Partition;
 use crate::replication::tier::is_tiered;
-use crate::storage::log::Log;
 
 /// Blocks.
 pub(in crate::broker::node) fn run(broker: &Broker) {

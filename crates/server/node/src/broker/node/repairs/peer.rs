@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_log::internal::Source;
 use tokio::runtime::Handle;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::broker::context::Broker;
 use crate::broker::tasks::is_stopping;
-use crate::protocol::error_code::ErrorCode;
 use crate::replication::partition::Partition;
 use crate::replication::peer_offsets::PeerOffsets;
 use crate::replication::replicas::peers::fetched;

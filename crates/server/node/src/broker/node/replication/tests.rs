@@ -4,26 +4,24 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{MetadataImage, Provenance};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_partition_response::{PartitionData, TopicData};
+use ottla_wire::protocol::messages::register_broker_record::BrokerEndpoint;
+use ottla_wire::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};
+use ottla_log::storage::log::{AppendOrigin, FetchIsolation, Log};
+
 use super::*;
 use crate::broker::node::server::Server;
-use crate::common::clock::SystemClock;
-use crate::common::uuid::Uuid;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{MetadataImage, Provenance};
-use crate::metadata::publisher::Publisher;
-use crate::metadata::record::MetadataRecord;
-use crate::protocol::batch::BatchBuilder;
-use crate::protocol::compression::Compression;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::alter_partition_response::{PartitionData, TopicData};
-use crate::protocol::messages::register_broker_record::BrokerEndpoint;
-use crate::protocol::messages::{
-    AlterPartitionRequest, AlterPartitionResponse, BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord,
-    RegisterBrokerRecord, TopicRecord,
-};
 use crate::replication::isr_changes;
 use crate::replication::partition::{FetchParams, Partition};
-use crate::storage::log::{AppendOrigin, FetchIsolation, Log};
 
 const TOPIC: Uuid = Uuid::from_u128(0x7070);
 /// Long enough that only a hang reaches it.
@@ -115,7 +113,7 @@ impl Cluster {
         response
     }
 
-    fn registration(&self) -> Arc<crate::metadata::image::PartitionRegistration> {
+    fn registration(&self) -> Arc<ottla_log::metadata::image::PartitionRegistration> {
         Arc::clone(self.image.lock().expect("no panic").topics.partition("t", 0).expect("the partition"))
     }
 
@@ -309,7 +307,7 @@ async fn a_follower_keeps_the_committed_records_that_a_new_leader_lacks() {
     cluster.replicas_are_equal(2).await;
     let log_dirs = cluster.servers[0].broker().replicas.log_dirs();
     assert_eq!(log_dirs.cut_records_count(), 1);
-    let dirs = crate::storage::fs::list_dirs(&log_dirs.directories()[0].path).expect("listed");
+    let dirs = ottla_log::storage::fs::list_dirs(&log_dirs.directories()[0].path).expect("listed");
     let stray = dirs.iter().find(|dir| dir.to_string_lossy().ends_with("-stray")).expect("set aside");
     assert_eq!(std::fs::read(stray.join(format!("cut/{:020}.log", 0))).expect("read"), committed);
     std::fs::remove_dir_all(stray).expect("removed");
@@ -343,7 +341,7 @@ async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_th
     for (of_leader, cuts) in [(&[0, 1, 2, 5, 6][..], 1), (&[0, 5, 6], 0)] {
         let cluster = led_with(of_leader).await;
         let log_dirs = cluster.servers[1].broker().replicas.log_dirs();
-        let config = crate::storage::config::LogConfig { segment_bytes: 100, ..Default::default() };
+        let config = ottla_log::storage::config::LogConfig { segment_bytes: 100, ..Default::default() };
         let own = log_dirs.create(cluster.partition(1).topic_partition(), TOPIC, None, Arc::new(config)).expect("created");
         // Only a roll after a truncation into a gap leaves that gap between two segments.
         append_at(&own, &[0, 9]);

@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use ottla_wire::common::inert::shell_quoted;
+use ottla_wire::common::properties::is_quoted;
+use ottla_log::metadata::config::ConfigError;
+use ottla_log::metadata::format::FormatError;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::log_dirs::OpenError;
+use ottla_log::storage::meta_properties::META_PROPERTIES;
+
 use crate::broker::controller_link::lifecycle::NOT_RESTORED;
 use crate::broker::node::server::StartError;
 use crate::broker::quorum::{QuorumError, SnapshotFileError};
-use crate::common::inert::shell_quoted;
-use crate::common::properties::is_quoted;
-use crate::metadata::config::ConfigError;
-use crate::metadata::format::FormatError;
-use crate::protocol::error_code::ErrorCode;
-use crate::storage::errors::StorageError;
-use crate::storage::log_dirs::OpenError;
-use crate::storage::meta_properties::META_PROPERTIES;
 
 /// Returns what to change in invalid `properties`.
 pub(crate) fn for_config(error: &ConfigError, properties: &BTreeMap<String, String>) -> Option<String> {

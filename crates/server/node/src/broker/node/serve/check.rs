@@ -15,6 +15,14 @@ use anyhow::{Context, anyhow, bail};
 use ottla_log::internal::{StartCheck, StartFinding, is_in_use, needs_formatting};
 use ottla_service::loggers::warnings_of;
 use tracing::warn;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::errors::one_line;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::config::directory_names;
+use ottla_log::metadata::image::{self, MetadataImage};
+use ottla_log::storage::log_dirs::{LogDirs, OpenError};
+use ottla_log::storage::meta_properties::MetaProperties;
 
 use super::command_line::{Options, Stop};
 use super::{advice, check_properties, parse_config, stays_secure};
@@ -31,15 +39,7 @@ use crate::broker::quorum::refusal::Refusal;
 use crate::broker::quorum::{Quorum, StoredMetadata};
 use crate::broker::schema_validation::validator::OpenValidator;
 use crate::broker::schema_validation::{registry, warn_of_missing_registry};
-use crate::common::clock::{Clock, SystemClock};
-use crate::common::errors::one_line;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::metadata::config::directory_names;
-use crate::metadata::image::{self, MetadataImage};
 use crate::replication::tier::is_tiered;
-use crate::storage::log_dirs::{LogDirs, OpenError};
-use crate::storage::meta_properties::MetaProperties;
 
 /// How often the metadata log of a running node is read, because the node may remove a file meanwhile.
 const READ_ATTEMPTS: usize = 5;

@@ -11,12 +11,12 @@ use ottla_service::companion::Companion;
 use ottla_service::rest_config::listeners::default_host;
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::common::properties::{self, PropertiesFile};
 
 use super::companions::{self, Chosen};
 use super::remote;
 use crate::broker::config::is_secret;
 use crate::broker::net::ports::is_wildcard;
-use crate::common::properties::{self, PropertiesFile};
 use crate::controller::topic_policy;
 
 /// The address on which the node listens if neither the command line nor a file sets one.

@@ -5,8 +5,8 @@
 //! The names are those of the images `apache/kafka` and `confluentinc/cp-kafka` (`KAFKA_LOG_DIRS`
 //! means `log.dirs`) and `bitnami/kafka` (`KAFKA_CFG_LOG_DIRS`).
 
-use crate::metadata::config::container::IN_CONTAINER;
-use crate::metadata::config::variables;
+use ottla_log::metadata::config::container::IN_CONTAINER;
+use ottla_log::metadata::config::variables;
 
 /// Returns a warning if any of these variables sets a property in such an image, unless this is our
 /// image, whose properties have them all.

@@ -21,6 +21,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::AsyncWriteExt;
 use tokio::process::ChildStdin;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
+use ottla_log::storage::meta_properties::MetaProperties;
 
 use super::command_line::{MAX_NODES, Options};
 use super::companions::{Companions, Host, has_registry};
@@ -29,11 +34,6 @@ use super::{own_registry, remote, stays_secure};
 use crate::broker::config::schema_validation::URL;
 use crate::broker::node::missing_disk;
 use crate::broker::service_states;
-use crate::common::inert::shell_word;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::metadata::format::{Formatting, NewDirectory, bootstrap_records};
-use crate::storage::meta_properties::MetaProperties;
 
 /// How long a node may take to end before the next one is asked to.
 const STOP_PATIENCE: Duration = Duration::from_secs(30);
@@ -310,7 +310,7 @@ fn format(nodes: &[PlannedNode]) -> anyhow::Result<()> {
             bootstrap: bootstrap_records(),
             kraft_version: 0,
             voters: None,
-            now_ms: crate::common::clock::SystemClock::shared().now_ms(),
+            now_ms: ottla_wire::common::clock::SystemClock::shared().now_ms(),
         };
         formatting.write(&[NewDirectory { path: node.data(), id: Uuid::random(&mut random), is_metadata: true }])?;
     }

@@ -9,10 +9,10 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use ottla_service::companion::Security;
+use ottla_wire::common::properties;
 
 use crate::broker::config::schema_validation::URL;
 use crate::broker::schema_validation::registry;
-use crate::common::properties;
 
 /// The name of the service.
 pub(super) const SERVICE: &str = "schema-registry";

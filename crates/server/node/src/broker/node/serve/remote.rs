@@ -9,9 +9,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use ottla_object_storage::Bucket;
 use ottla_tiered_storage::{AIVEN_CLASS, RemoteStorage, marker};
-
-use crate::common::inert::shell_word;
-use crate::storage::fs;
+use ottla_wire::common::inert::shell_word;
+use ottla_log::storage::fs;
 
 const MARK: &str = "served-with-remote";
 const ENABLE: &str = "remote.log.storage.system.enable";

@@ -9,6 +9,8 @@ use anyhow::{Context, anyhow, bail};
 use ottla_security::certificates::{Directory, Request};
 use tempfile::TempDir;
 use tracing::warn;
+use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::properties;
 
 use super::command_line::Options;
 use super::stays_secure::{beside, is_marked};
@@ -16,8 +18,6 @@ use crate::broker::config::endpoint;
 use crate::broker::net::host_name;
 use crate::broker::net::ports::is_wildcard;
 use crate::broker::node::missing_disk;
-use crate::common::inert::shell_word;
-use crate::common::properties;
 
 /// The certificates of a running node or cluster.
 pub(super) struct Secured {

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use tracing::warn;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::fs;
 
 use super::command_line::Options;
 use crate::broker::config::{BrokerConfig, SecurityProtocol};
-use crate::metadata::image::MetadataImage;
-use crate::storage::fs;
 
 const MARK: &str = "served-with-secure";
 

@@ -3,18 +3,19 @@
 //!
 //! A response that says nothing about the metadata log's only partition counts as none.
 
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+use ottla_wire::protocol::records::Records;
+use ottla_log::raft::election::{VoteAnswer, VoteAsked};
+use ottla_log::raft::engine::LogEnd;
+use ottla_log::raft::fetching::{FetchAnswer, FetchAsked, FetchedContent};
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, VoterEndpoint};
+
 use super::PeerOptions;
 use crate::broker::quorum::messages::{Address, LeaderAnswer, SnapshotPart};
 use crate::broker::quorum::metadata_log::METADATA_TOPIC_ID;
-use crate::common::topic_name::CLUSTER_METADATA;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::*;
-use crate::protocol::records::Records;
-use crate::raft::election::{VoteAnswer, VoteAsked};
-use crate::raft::engine::LogEnd;
-use crate::raft::fetching::{FetchAnswer, FetchAsked, FetchedContent};
-use crate::raft::snapshot::SnapshotId;
-use crate::raft::voters::{KRAFT_VERSIONS, ReplicaKey, VoterEndpoint};
 
 /// How long the leader may wait for news before it answers a fetch.
 const FETCH_MAX_WAIT_MS: i32 = 500;

@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::messages::TopicRecord;
+use ottla_log::raft::control::data_batch;
+use ottla_log::raft::snapshot::SnapshotId;
+
 use super::*;
-use crate::metadata::record::VersionedRecord;
-use crate::protocol::messages::TopicRecord;
-use crate::raft::control::data_batch;
-use crate::raft::snapshot::SnapshotId;
 
 /// The directory of a stopped node that has created the topic `kept`, in epoch 2.
 struct Stopped {

@@ -8,16 +8,16 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use ottla_wire::common::random::Random;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::raft::log::RaftLogError;
 
 use super::{QuorumThread, fail};
 use crate::broker::quorum::QuorumError;
 use crate::broker::quorum::active::{Controlling, Leadership};
 use crate::broker::quorum::feed::{Committed, Feed};
 use crate::broker::quorum::recovery::RecoveredMetadata;
-use crate::common::random::Random;
-use crate::metadata::image::MetadataImage;
-use crate::protocol::error_code::ErrorCode;
-use crate::raft::log::RaftLogError;
 
 /// How long a new leader waits for the feed's image.
 const IMAGE_PATIENCE_MS: u64 = 1000;

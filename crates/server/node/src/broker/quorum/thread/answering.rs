@@ -1,14 +1,15 @@
 //! What the other nodes of the quorum ask, and how this one answers. Source: the handlers of
 //! requests in Kafka's `KafkaRaftClient`.
 
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::raft::engine::Event;
+use ottla_log::raft::fetching::{FetchAnswer, FetchAsked, FetchedContent};
+use ottla_log::raft::log::RaftLog;
+use ottla_log::raft::reconfiguration::{VoterChange, VoterChangeRefusal};
+
 use super::QuorumThread;
 use crate::broker::quorum::messages::{Address, Announcement, Answered, LeaderAnswer, PeerRequest, Reply};
 use crate::broker::quorum::{QuorumError, sole_node};
-use crate::protocol::error_code::ErrorCode;
-use crate::raft::engine::Event;
-use crate::raft::fetching::{FetchAnswer, FetchAsked, FetchedContent};
-use crate::raft::log::RaftLog;
-use crate::raft::reconfiguration::{VoterChange, VoterChangeRefusal};
 
 /// The longest that a fetch may wait, whatever it asks for.
 const MAX_WAIT_MS: u64 = 30_000;

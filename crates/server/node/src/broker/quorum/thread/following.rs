@@ -5,20 +5,20 @@
 use std::time::Duration;
 
 use ottla_wire::internal::Backoff;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::raft::engine::{Event, FetchTarget};
+use ottla_log::raft::fetching::{FetchAnswer, FetchAsked, FetchError, FetchedContent};
+use ottla_log::raft::log::RaftLogError;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint, VoterHistory, VoterSet};
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::meta_properties::META_PROPERTIES;
 
 use super::QuorumThread;
 use super::search::Search;
 use crate::broker::quorum::QuorumError;
 use crate::broker::quorum::messages::{AnswerContent, LeaderAnswer, NoAnswer, PeerAnswer, SnapshotPart};
 use crate::broker::quorum::snapshot_files::PartialSnapshot;
-use crate::protocol::error_code::ErrorCode;
-use crate::raft::engine::{Event, FetchTarget};
-use crate::raft::fetching::{FetchAnswer, FetchAsked, FetchError, FetchedContent};
-use crate::raft::log::RaftLogError;
-use crate::raft::snapshot::SnapshotId;
-use crate::raft::voters::{ReplicaKey, VoterEndpoint, VoterHistory, VoterSet};
-use crate::storage::errors::StorageError;
-use crate::storage::meta_properties::META_PROPERTIES;
 
 /// The longest pause between two fetches that fail.
 const MAX_BACKOFF_MS: u64 = 200;

@@ -6,11 +6,12 @@
 
 use std::sync::atomic::Ordering;
 
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_log::raft::snapshot::Snapshot;
+
 use super::QuorumThread;
 use crate::broker::quorum::QuorumError;
 use crate::broker::quorum::recovery::RecoveredMetadata;
-use crate::metadata::record::MetadataRecord;
-use crate::raft::snapshot::Snapshot;
 
 impl QuorumThread {
     /// Leaves the leader, and tells the operator.

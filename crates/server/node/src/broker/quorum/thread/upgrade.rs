@@ -4,11 +4,12 @@
 //! Invariant: the control batch precedes the other records of the request, whose answer waits until
 //! all of them are committed.
 
+use ottla_log::raft::log::RaftLogError;
+
 use super::QuorumThread;
 use crate::broker::quorum::QuorumError;
 use crate::broker::quorum::active::Controlling;
 use crate::controller::operation::Operation;
-use crate::raft::log::RaftLogError;
 
 impl QuorumThread {
     /// Upgrades kraft.version if `operation` asks for that and will succeed as a whole.

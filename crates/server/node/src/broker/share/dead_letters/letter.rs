@@ -4,13 +4,13 @@
 //! Differs: a letter that should have a copy and has none says why, in one more header.
 
 use bytes::Bytes;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, Batches, DecompressionLimits, RecordHeader};
+use ottla_wire::protocol::compression::Compression;
+use ottla_log::storage::log::Log;
 
 use crate::broker::share::in_flight::Cause;
 use crate::broker::share::share_partition::DeadRecord;
-use crate::common::topic_partition::TopicPartition;
-use crate::protocol::batch::{BatchBuilder, BatchError, Batches, DecompressionLimits, RecordHeader};
-use crate::protocol::compression::Compression;
-use crate::storage::log::Log;
 
 /// The bytes that are read, copied and sent at once, unless one batch or record is larger.
 pub(super) const CHUNK_BYTES: usize = 1 << 20;

@@ -19,9 +19,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ottla_service::exposition::{Exposition, Labels};
 use tokio::sync::Semaphore;
-
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 
 /// So many partitions of one group write at once, so that a slow queue leaves turns for others.
 const TURNS_OF_A_GROUP: usize = 4;

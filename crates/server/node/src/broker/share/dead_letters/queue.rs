@@ -8,6 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::ConfigResource;
+use ottla_wire::protocol::batch::BatchView;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::ProduceRequest;
+use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_wire::protocol::records::Records;
+use ottla_log::storage::inflate::Content;
+use ottla_log::storage::log::{AppendOrigin, AppendTransaction, LeaderAppend};
 
 use super::is_true;
 use crate::broker::context::Broker;
@@ -16,18 +25,9 @@ use crate::broker::inter_broker::Leader;
 use crate::broker::request_context::Waited;
 use crate::broker::schema_validation::topic::{Produced, Rejection};
 use crate::broker::share::ShareError;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::ConfigResource;
-use crate::protocol::batch::BatchView;
-use crate::protocol::error_code::ErrorCode;
-use crate::protocol::messages::ProduceRequest;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::records::Records;
 use crate::replication::partition::PartitionAppendError;
 use crate::replication::partition::succession::LeaderPatience;
 use crate::replication::waiters::Waiter;
-use crate::storage::inflate::Content;
-use crate::storage::log::{AppendOrigin, AppendTransaction, LeaderAppend};
 
 const GROUP_ENABLE: &str = "errors.deadletterqueue.group.enable";
 const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";

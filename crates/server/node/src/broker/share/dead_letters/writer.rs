@@ -12,6 +12,12 @@ use bytes::Bytes;
 use ottla_wire::internal::Backoff;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use ottla_coordinator::share::ShareStateError;
+use ottla_coordinator::share::batches::delivery_state::ARCHIVING;
+use ottla_log::metadata::image::ConfigResource;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_log::storage::log::Log;
 
 use super::letter::{self, Content, Letter};
 use super::queue::Queue;
@@ -21,12 +27,6 @@ use crate::broker::net::complaints::Complaints;
 use crate::broker::share::share_partition::DeadRecord;
 use crate::broker::share::{Loaded, ShareError, State, Write, log_batches};
 use crate::broker::tasks::boxed;
-use crate::coordinator::share::ShareStateError;
-use crate::coordinator::share::batches::delivery_state::ARCHIVING;
-use crate::metadata::image::ConfigResource;
-use crate::protocol::batch::Batches;
-use crate::protocol::error_code::ErrorCode;
-use crate::storage::log::Log;
 
 /// So many share partitions write at once.
 const TURNS: usize = 16;

@@ -1,8 +1,9 @@
 //! The records of a share partition that wait for their dead letters (KIP-1191).
 
+use ottla_coordinator::share::batches::StateBatch;
+
 use super::{SharePartition, ShareSettings, archive, state_batch};
 use crate::broker::share::in_flight::{Cause, RecordState, Run};
-use crate::coordinator::share::batches::StateBatch;
 
 /// A record that needs a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
+use ottla_coordinator::share::batches::delivery_state;
+
 use super::acknowledge_type::{ACCEPT, GAP, REJECT, RELEASE, RENEW};
 use super::*;
-use crate::coordinator::share::batches::delivery_state;
 
 mod model;
 

@@ -12,11 +12,11 @@ use std::time::UNIX_EPOCH;
 
 use ottla_tiered_storage::marker::Note;
 use tokio::time::sleep;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{BrokerRegistration, MetadataImage};
 
 use super::takeover::TAKEOVER;
 use super::{State, Tiering};
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{BrokerRegistration, MetadataImage};
 
 /// Puts a checksum of the directory into the last four bytes of a random incarnation id. The other
 /// brokers then see it in the registration, which has no field to spare.

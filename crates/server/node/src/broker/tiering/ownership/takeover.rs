@@ -8,15 +8,15 @@ use ottla_tiered_storage::list::SegmentList;
 use ottla_tiered_storage::marker::{self, Found, Notes};
 use ottla_tiered_storage::records::OWNER_TOPIC;
 use ottla_tiered_storage::{LogStarts, RemoteError};
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_log::metadata::image::{MetadataImage, TopicImage};
+use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 use super::Tiering;
 use crate::broker::tiering::own_topics::{Cursor, Fetched};
 use crate::broker::tiering::text;
-use crate::common::topic_name;
-use crate::common::uuid::Uuid;
-use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::replication::tier::is_tiered;
-use crate::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 pub(super) const TAKEOVER: &str = "remote.log.storage.takeover";
 

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use ottla_log::internal::tier::{Aborted, LocalSegment, SegmentUpload, TierConfig};
 use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{AbortedTxn, RemoteError, SegmentData, SegmentMetadata};
+use ottla_wire::common::file_slice::FileSlice;
 
 use super::{Round, SEARCHES};
 use crate::broker::tiering::{locked, new_id, text};
-use crate::common::file_slice::FileSlice;
 
 const CUSTOM_METADATA_MAX_BYTES: &str = "remote.log.metadata.custom.metadata.max.bytes";
 

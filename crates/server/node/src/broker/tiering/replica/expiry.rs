@@ -8,10 +8,10 @@ use ottla_tiered_storage::SegmentMetadata;
 use ottla_tiered_storage::backup::plan::is_restored;
 use ottla_tiered_storage::list::{Garbage, Retention};
 use ottla_tiered_storage::records::SegmentState;
+use ottla_wire::common::uuid::Uuid;
 
 use super::{Round, SEARCHES, Step};
 use crate::broker::tiering::{AT_ONCE, locked, text};
-use crate::common::uuid::Uuid;
 
 impl Round<'_> {
     pub(super) async fn expire(&mut self) -> Result<(), String> {

@@ -1,7 +1,8 @@
 //! When a follower leaves the ISR whose fetch session does not read the partition.
 
+use ottla_wire::common::clock::{Clock, ManualClock};
+
 use super::*;
-use crate::common::clock::{Clock, ManualClock};
 use crate::replication::waiters::news::{News, WatchGuard};
 
 /// A leader, and a follower with all records whose session watches the partition.

@@ -7,9 +7,9 @@ use std::net::TcpListener;
 use clap::{Arg, ArgAction, Command};
 use ottla_service::companion::Companion;
 use ottla_service::rest_config::securing;
+use ottla_wire::common::properties::PropertiesFile;
 
 use crate::broker::node::serve::own_registry;
-use crate::common::properties::PropertiesFile;
 
 /// Returns `serve` with the option `--with`, if there is a service to choose.
 pub(in super::super) fn add_option(serve: Command, known: &[Companion]) -> Command {

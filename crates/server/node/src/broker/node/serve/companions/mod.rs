@@ -22,10 +22,11 @@ use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant};
 
 pub(super) use self::choice::{Chosen, add_option, choose, has_registry, take_from_file};
+use ottla_wire::common::properties;
+use ottla_log::metadata::config::container::IN_CONTAINER;
+
 use self::supervisor::Supervisor;
 use super::own_registry;
-use crate::common::properties;
-use crate::metadata::config::container::IN_CONTAINER;
 
 /// How long one service may take to stop, and how long all may.
 const STOP_PATIENCE: Duration = Duration::from_secs(15);

@@ -21,10 +21,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
+use ottla_wire::common::clock::SystemClock;
 
 use super::STOP_PATIENCE;
 use crate::broker::service_states;
-use crate::common::clock::SystemClock;
 
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 /// After a process has served for so long, the pauses begin again.

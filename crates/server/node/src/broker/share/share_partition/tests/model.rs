@@ -4,13 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::common::histories;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_coordinator::runtime::{LogEntry, Shard};
+use ottla_coordinator::share::{Effects, ShareCoordinatorConfig, SharePartitionKey, ShareShard};
+use ottla_coordinator::timers::Now;
+
 use super::*;
-use crate::common::histories;
-use crate::common::random::Random;
-use crate::common::uuid::Uuid;
-use crate::coordinator::runtime::{LogEntry, Shard};
-use crate::coordinator::share::{Effects, ShareCoordinatorConfig, SharePartitionKey, ShareShard};
-use crate::coordinator::timers::Now;
 
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
 const HISTORIES: u64 = 200;
