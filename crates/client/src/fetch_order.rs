@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::SharedSort;
+
 /// The place of each partition in the queue.
 #[derive(Debug)]
 pub struct FetchOrder<K> {
@@ -38,7 +40,7 @@ impl<K: Ord + Clone> FetchOrder<K> {
 
     /// Sorts the entries of a request, whose partitions have all joined.
     pub fn sort<T>(&self, entries: &mut [T], partition_of: impl Fn(&T) -> &K) {
-        entries.sort_by_cached_key(|entry| self.turns.get(partition_of(entry)).copied());
+        entries.shared_sort_by_cached_key(|entry| self.turns.get(partition_of(entry)).copied());
     }
 
     /// Has the partitions of a request join, and sorts its entries.

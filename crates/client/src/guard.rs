@@ -131,8 +131,8 @@ fn only_validates<R: Request>(request: &R, version: i16) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
     use super::*;
+    use ottla_wire::protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
 
     #[test]
     fn only_what_changes_something_is_asked_about() {

@@ -24,9 +24,9 @@ pub use crate::fetch_order::FetchOrder;
 pub use crate::group::Woken;
 pub use crate::group::classic::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 pub use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn, refused};
-use ottla_wire::protocol::messages::fetch_response::PartitionData;
 pub use crate::reachability::{Reachability, UnreachableListeners};
 use crate::{Consumer, TopicPartition};
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
 
 /// Returns the outcomes of the client's attempts to connect. They keep no connection open.
 pub fn reachability(cluster: &Cluster) -> Arc<Reachability> {

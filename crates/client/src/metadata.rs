@@ -9,12 +9,13 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataResponse;
 use ottla_wire::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use tokio::time::Instant;
 
 /// A broker, as the cluster announces it to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -226,7 +227,7 @@ fn topic_metadata(
     fetched: Instant,
 ) -> TopicMetadata {
     let mut partitions: Vec<PartitionMetadata> = topic.partitions.iter().map(partition_metadata).collect();
-    partitions.sort_by_key(|partition| partition.partition);
+    partitions.shared_sort_by_key(|partition| partition.partition);
     for partition in &mut partitions {
         if version < RELIABLE_EPOCHS_VERSION {
             partition.leader_epoch = None;
@@ -248,8 +249,8 @@ fn topic_metadata(
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::protocol::messages::metadata_response::MetadataResponseBroker;
     use super::*;
+    use ottla_wire::protocol::messages::metadata_response::MetadataResponseBroker;
 
     fn response(epoch: i32, leader: i32) -> MetadataResponse {
         let partition = MetadataResponsePartition { partition_index: 0, leader_id: leader, leader_epoch: epoch, ..Default::default() };

@@ -5,14 +5,15 @@
 //! Metadata responses. [`super::pool`] is the counterpart for programs.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
-use tokio::time::Instant;
+use ottla_security::settings::SettingError;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::Request;
-use ottla_security::settings::SettingError;
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials, Disconnect, RequestError};
 use super::pool::{self, connect_any};
@@ -78,7 +79,7 @@ impl NodeConnections {
     /// Returns the open connection to `host:port` for this purpose, or makes one.
     pub async fn connection(&self, purpose: Purpose, host: &str, port: u16) -> Result<Connection, ConnectFailures> {
         let slot = {
-            let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut slots = self.slots.lock();
             Arc::clone(slots.entry((purpose, host.to_owned(), port)).or_default())
         };
         let mut slot = slot.lock().await;
@@ -110,7 +111,7 @@ impl NodeConnections {
 
     /// Logs a failure that only an operator can mend. The callers just try again.
     fn warned(&self, failures: ConnectFailures) -> ConnectFailures {
-        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned_at = self.warned_at.lock();
         if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *warned_at = Some(Instant::now());
             tracing::warn!("this node {failures}");

@@ -19,9 +19,11 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -85,7 +87,7 @@ struct Slots(Mutex<HashMap<(i32, Use), Slot>>);
 
 impl Slots {
     fn lock(&self) -> MutexGuard<'_, HashMap<(i32, Use), Slot>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn contact(&self, broker: i32) -> Contact {
@@ -427,7 +429,7 @@ pub(super) fn connect_any_except<'a>(
                     launch = Instant::now() + STAGGER;
                 }
                 else => {
-                    failures.sort_by_key(|(index, rank, _)| (*index, *rank));
+                    failures.shared_sort_by_key(|(index, rank, _)| (*index, *rank));
                     return Err(ConnectFailures { failures: failures.into_iter().map(|(_, _, failure)| failure).collect() });
                 }
             }

@@ -5,7 +5,8 @@
 //! down, and nothing is diagnosed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ottla_wire::internal::sync::Mutex;
 
 /// The most addresses that are remembered, because brokers may get a new one at each restart.
 const MAX_ADDRESSES: usize = 1000;
@@ -46,23 +47,19 @@ pub(crate) struct Brokers {
 }
 
 impl Reachability {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn bootstrap_answered(&self, server: String) {
-        self.state().bootstrap = Some(server);
+        self.0.lock().bootstrap = Some(server);
     }
 
     /// Records that the whole cluster is down, which explains all failures so far.
     pub(crate) fn bootstrap_failed(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.bootstrap = None;
         state.failed.clear();
     }
 
     pub(crate) fn reached(&self, server: &str) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.failed.remove(server);
         if state.reached.len() < MAX_ADDRESSES {
             state.reached.insert(server.to_owned());
@@ -70,7 +67,7 @@ impl Reachability {
     }
 
     pub(crate) fn failed(&self, server: String, reason: String, brokers: Brokers) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.failed.entry(server).or_insert(reason);
         state.failed.retain(|server, _| brokers.unmapped.contains(server));
         state.brokers = brokers;
@@ -78,13 +75,13 @@ impl Reachability {
 
     /// Returns whether the client has ever been connected to this address.
     pub fn has_reached(&self, server: &str) -> bool {
-        let state = self.state();
+        let state = self.0.lock();
         state.reached.contains(server) || state.bootstrap.as_deref() == Some(server)
     }
 
     /// Returns the problem if an outage cannot explain the failures.
     pub fn diagnosis(&self) -> Option<UnreachableListeners> {
-        let state = self.state();
+        let state = self.0.lock();
         let bootstrap = state.bootstrap.clone()?;
         let (advertised, reason) = state.failed.first_key_value()?;
         let Brokers { unmapped, mapped, total } = &state.brokers;
@@ -102,6 +99,6 @@ impl Reachability {
 
     /// As [`Reachability::diagnosis`], but only once.
     pub fn unreported_diagnosis(&self) -> Option<UnreachableListeners> {
-        self.diagnosis().filter(|_| !std::mem::replace(&mut self.state().is_reported, true))
+        self.diagnosis().filter(|_| !std::mem::replace(&mut self.0.lock().is_reported, true))
     }
 }

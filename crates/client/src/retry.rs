@@ -4,12 +4,12 @@
 //! Sources: the `RetriableException` family of `org.apache.kafka.common.errors`;
 //! `ExponentialBackoff`; KIP-580.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::time::Instant;
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::time::Instant;
 
 use super::config::ClientConfig;
 use super::conn::RequestError;
@@ -117,7 +117,7 @@ impl Backoff {
 
     /// Returns the pause after this many failures, counted from 0.
     pub fn pause(&self, failures: u32) -> Duration {
-        self.pauses.spread(failures, &mut self.random.lock().unwrap_or_else(PoisonError::into_inner))
+        self.pauses.spread(failures, &mut self.random.lock())
     }
 }
 

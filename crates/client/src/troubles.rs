@@ -2,9 +2,9 @@
 //! again when the trouble is over. The callers only try again, so without it nobody would know.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::time::Instant;
 
 /// A shorter trouble is not told. The nodes of a cluster never start at the same instant.
@@ -25,7 +25,7 @@ pub struct Troubles(Mutex<BTreeMap<String, Trouble>>);
 impl Troubles {
     /// Notes a failed attempt. `warning` names the node and the cause.
     pub fn failed(&self, (host, port): (&str, u16), warning: String) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let trouble = all.entry(format!("{host}:{port}")).or_insert_with(|| Trouble { since: Instant::now(), told: BTreeSet::new() });
         let is_new = trouble.since.elapsed() >= GRACE && trouble.told.len() < MAX_CAUSES && trouble.told.insert(warning.clone());
         drop(all);
@@ -38,7 +38,7 @@ impl Troubles {
 
     /// Notes a successful attempt.
     pub fn succeeded(&self, (host, port): (&str, u16)) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let ended = if all.is_empty() { None } else { all.remove(&format!("{host}:{port}")) };
         drop(all);
         if ended.is_some_and(|trouble| !trouble.told.is_empty()) {

@@ -1,7 +1,7 @@
 //! What a route gets, and the ways in which it answers besides one JSON object.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use ottla_client::metadata::TopicMetadata;
 use ottla_client::{Admin, TopicPartition};
 use ottla_wire::common::inert::shell_word;
 use ottla_wire::common::topic_name;
+use ottla_wire::internal::sync::Mutex;
 use serde_json::Value;
 use tokio::sync::mpsc;
 
@@ -17,7 +18,6 @@ use crate::clients::Clients;
 use crate::fields::Fields;
 use crate::problem::{Cause, Problem, Result};
 use crate::snapshot::Sampler;
-use crate::work::lock;
 
 /// A browser that takes no event for this long loses its stream.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -57,12 +57,12 @@ impl Call {
             Problem { cause: Cause::NotFound, .. } => Cause::NotFound.because(format!("there is no topic '{name}'")),
             other => other,
         })?;
-        lock(&self.first_ids).entry(name.to_owned()).or_insert_with(|| topic.id.to_string());
+        self.first_ids.lock().entry(name.to_owned()).or_insert_with(|| topic.id.to_string());
         Ok(topic)
     }
 
     pub(crate) fn first_id(&self, topic: &str) -> Option<String> {
-        lock(&self.first_ids).get(topic).cloned()
+        self.first_ids.lock().get(topic).cloned()
     }
 
     /// Holds an offset to the one that the preview has shown, because records arrive while the user

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::call::Call;
@@ -47,7 +48,7 @@ pub(crate) fn page<'a, T>(call: &Call, mut rows: Vec<&'a T>, key: Keys<T>) -> Re
     if let Some(field) = call.maybe_text("sort")? {
         let keyed = rows.iter().map(|row| Some((key(row, field)?, *row))).collect::<Option<Vec<_>>>();
         let mut keyed = keyed.ok_or_else(|| wrong("sort", "a column of the list"))?;
-        keyed.sort_by(|(one, _), (other, _)| {
+        keyed.shared_sort_by(|(one, _), (other, _)| {
             let order = one.partial_cmp(other).unwrap_or(Ordering::Equal);
             (*one == Key::Unknown).cmp(&(*other == Key::Unknown)).then(if is_descending { order.reverse() } else { order })
         });

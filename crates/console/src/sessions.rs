@@ -4,7 +4,7 @@
 //! localhost to every port, so any other local server learns it. The key is in a header, which only
 //! a page of this origin can send. Invariant: neither opens anything alone.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::HeaderMap;
@@ -12,6 +12,8 @@ use hyper::header::COOKIE;
 use ottla_security::secret::Secret;
 use ottla_service::caller::Caller;
 use ottla_service::throttle::Throttle;
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -20,7 +22,7 @@ use crate::fields::Fields;
 use crate::problem::{Cause, Result};
 use crate::settings::{Credentials, Login, Settings};
 use crate::snapshot::Sampler;
-use crate::work::{Work, lock};
+use crate::work::Work;
 
 const MAX_SESSIONS: usize = 256;
 /// For one principal. A further login ends the session that was used least recently.
@@ -107,7 +109,7 @@ impl Sessions {
         if self.settings.login == Login::None {
             return self.own.clone().map(|sampler| Visitor { sampler, session: None });
         }
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         open.retain(Session::holds);
         let session = open.iter_mut().find(|session| self.is_named(session, headers))?;
         session.used = Instant::now();
@@ -129,9 +131,9 @@ impl Sessions {
             key: session.key.expose().to_owned(),
             visitor: Visitor { sampler: Arc::clone(&session.sampler), session: Some(session.alive.subscribe()) },
         };
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         open.retain(Session::holds);
-        open.sort_by_key(|session| session.used);
+        open.shared_sort_by_key(|session| session.used);
         let own: Vec<usize> = (0..open.len()).filter(|at| open[*at].user() == session.user()).collect();
         let users = (0..open.len()).filter(|at| !open[..*at].iter().any(|it| it.user() == open[*at].user())).count();
         match own.first() {
@@ -157,7 +159,9 @@ impl Sessions {
         let login = Credentials { user: request.name("user")?.to_owned(), password: Secret::new(request.name("password")?) };
         let clients = Clients::log_in(&self.settings, &login).await?;
         let is_same = |other: &Credentials| other.user == login.user && other.password.matches(login.password.expose().as_bytes());
-        let known = lock(&self.open)
+        let known = self
+            .open
+            .lock()
             .iter()
             .filter(|it| it.holds())
             .map(|it| &it.sampler)
@@ -168,7 +172,7 @@ impl Sessions {
 
     /// Ends a session, and returns the `Set-Cookie` that removes its cookie.
     pub(crate) fn log_out(&self, headers: &HeaderMap) -> String {
-        lock(&self.open).retain(|session| !self.is_named(session, headers));
+        self.open.lock().retain(|session| !self.is_named(session, headers));
         self.cookie("; Max-Age=0")
     }
 

@@ -4,7 +4,6 @@
 //! futures and the filters also cannot move between threads.
 
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -47,10 +46,6 @@ impl Work {
         self.0.send_replace(true);
         let _ = tokio::time::timeout(Duration::from_secs(30), self.0.closed()).await;
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) fn now_ms() -> i64 {

@@ -1,8 +1,7 @@
 //! What the REST API needs of the instance that it runs in.
 
-use std::sync::RwLock;
-
 use ottla_service::endpoint::Pending;
+use ottla_wire::internal::sync::RwLock;
 
 /// A record of the topic `_schemas`.
 #[derive(Clone, Debug, PartialEq, Eq)]

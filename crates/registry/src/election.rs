@@ -13,6 +13,7 @@ use bytes::Bytes;
 use ottla_client::cluster::CoordinatorKind;
 use ottla_client::internal::{BoxFuture, Group, GroupProtocol, GroupSettings, Interruption, Next};
 use ottla_client::{ClientError, Cluster, ErrorCode};
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::{JoinGroupResponse, LeaveGroupRequest};
 use serde_json::{Value, json};
@@ -103,7 +104,7 @@ fn elect(members: &[(&str, Identity)], is_sticky: bool) -> Value {
         [only] => Some(only),
         _ => eligible().min_by_key(|(_, identity)| (identity.is_on_loopback(), identity.url())),
     };
-    let urls: BTreeSet<String> = members.iter().map(|(_, identity)| identity.url()).collect();
+    let urls: BTreeSet<String> = members.iter().map(|(_, identity)| identity.url()).collect_set();
     let error = if urls.len() < members.len() { DUPLICATE_URLS } else { 0 };
     json!({"error": error, "master": leader.map(|it| it.0), "master_identity": leader.map(|it| it.1.to_json()), "version": 1})
 }

@@ -1,7 +1,6 @@
 //! One instance of the registry, as the REST API sees it: it writes if it leads, and otherwise
 //! passes the request on to the leader.
 
-use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +8,7 @@ use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{Request, Response};
 use ottla_security::internal::http_client::{HttpClient, HttpErrorKind};
 use ottla_service::endpoint::Pending;
+use ottla_wire::internal::sync::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -36,7 +36,7 @@ pub(crate) struct Instance {
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) writer: Mutex<Writer>,
     /// In which term and when this instance has last caught up as the leader.
-    pub(crate) informed: std::sync::Mutex<Option<(u64, Instant)>>,
+    pub(crate) informed: ottla_wire::internal::sync::Mutex<Option<(u64, Instant)>>,
     pub(crate) client: HttpClient,
     /// The URL at which the other instances reach this one.
     pub(crate) url: String,
@@ -64,7 +64,7 @@ impl Instance {
         loop {
             let leads = matches!(*leader.borrow_and_update(), Leader::This { .. });
             if leads && let Ok(mut turn) = self.take_turn().await {
-                let marks = Plan::default().into_records(&self.topic.store.read().unwrap_or_else(PoisonError::into_inner));
+                let marks = Plan::default().into_records(&self.topic.store.read());
                 let _ = turn.write(marks).await;
             }
             if let Ok(Err(_)) = timeout(RENEWAL, leader.changed()).await {
@@ -155,10 +155,10 @@ impl Backend<Store> for Instance {
         Box::pin(async move {
             // A leader has answered all changes of its term itself, so it seldom needs to ask.
             let now = Instant::now();
-            let informed = *self.informed.lock().unwrap_or_else(PoisonError::into_inner);
+            let informed = *self.informed.lock();
             let is_informed = informed.is_some_and(|(known, at)| Some(known) == term && now < at + TRUST);
             if !is_informed && self.topic.catch_up().await {
-                *self.informed.lock().unwrap_or_else(PoisonError::into_inner) = term.map(|term| (term, now));
+                *self.informed.lock() = term.map(|term| (term, now));
             }
         })
     }

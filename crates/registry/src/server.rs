@@ -1,7 +1,7 @@
 //! Starts an instance from its configuration, serves it over HTTP, and stops it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use anyhow::bail;
@@ -54,7 +54,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
         is_leader: false,
     };
     let urls: Vec<String> = config.listeners.iter().map(Endpoint::url).collect();
-    let schemas = topic.store.read().unwrap_or_else(PoisonError::into_inner).counts().schemas;
+    let schemas = topic.store.read().counts().schemas;
     let plural = if schemas == 1 { "" } else { "s" };
     let line = format!("schema-registry ready on {} ({schemas} schema{plural} in the topic {})", urls.join(","), topic.name());
     let ready = Ready { line, url: urls[0].clone(), topics: vec![topic.name().to_owned()], token: None };
@@ -64,7 +64,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Running> {
         topic,
         leader,
         writer: Mutex::new(Writer::new(config.write_timeout)),
-        informed: std::sync::Mutex::new(None),
+        informed: ottla_wire::internal::sync::Mutex::new(None),
         client: HttpClient::new(config.forwarding_tls, config.forwarding),
         url: identity.url(),
         cluster_id: cluster.metadata().cluster_id.clone().unwrap_or_default(),
@@ -155,7 +155,7 @@ impl Api for Registry {
 impl Observed for Registry {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         let topic = &self.instance.topic;
-        let counts = topic.store.read().unwrap_or_else(PoisonError::into_inner).counts();
+        let counts = topic.store.read().counts();
         let is_leader = matches!(*self.instance.leader.borrow(), Leader::This { .. });
         let (offset, is_readable) = {
             let progress = topic.progress.borrow();

@@ -5,7 +5,6 @@
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
@@ -13,6 +12,7 @@ use ottla_client::admin::NewTopic;
 use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition};
 use ottla_client::{Cluster, ErrorCode};
 use ottla_wire::common::inert::shell_word;
+use ottla_wire::internal::sync::RwLock;
 use ottla_wire::protocol::batch::{BatchHeader, Record, increment_sequence};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -172,7 +172,7 @@ impl Topic {
     }
 
     fn apply(&self, header: &BatchHeader, records: &[Record]) {
-        let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
+        let mut store = self.store.write();
         for record in records {
             let applied = store.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref(), record.offset, record.timestamp);
             if let Err(skip) = applied

@@ -3,6 +3,7 @@
 //! No fault here is aimed at one bug. Most bugs need two events that meet in one place, so a round
 //! has a victim and a partition, on which most of its events fall.
 
+use ottla_wire::internal::SharedSort;
 use anyhow::Result;
 
 use crate::ambush::{Ambush, Work};
@@ -258,7 +259,7 @@ impl Round {
         world.tell("fault", &format!("{fault:?} at node {host}, {}-{}", self.topic, self.partition));
         let mut everybody = in_service(world);
         world.random.shuffle(&mut everybody);
-        everybody.sort_by_key(|&other| other == index);
+        everybody.shared_sort_by_key(|&other| other == index);
         let client = world.random.below(world.clients.len() as u64) as usize;
         let topic = if is_disposable(self.topic) { self.topic } else { pick(&mut world.random, &["compacted", "plain", "single"]) };
         match fault {
@@ -273,7 +274,7 @@ impl Round {
                 everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::Stop, other))?;
             }
             Fault::StopAll => {
-                everybody.sort_by_key(|&other| !world.plan.brokers.contains(&world.machines[other].node_id));
+                everybody.shared_sort_by_key(|&other| !world.plan.brokers.contains(&world.machines[other].node_id));
                 everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::Stop, other))?;
             }
             Fault::KillAll => everybody.into_iter().try_for_each(|other| self.bring_down(world, Fault::Kill, other))?,
@@ -400,7 +401,7 @@ impl Round {
     fn elect_stale(&mut self, world: &mut World<'_>, topic: &str, partition: i32) -> Result<()> {
         let mut pair = world.plan.brokers.clone();
         world.random.shuffle(&mut pair);
-        pair.sort_by_key(|id| world.plan.controllers.contains(id));
+        pair.shared_sort_by_key(|id| world.plan.controllers.contains(id));
         pair.truncate(2);
         world.assign(topic, partition, &pair)?;
         world.set(topic, "min.insync.replicas=1")?;

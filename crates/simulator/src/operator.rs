@@ -1,6 +1,7 @@
 //! What an operator does with ottla's tools. Changes of the running cluster are not waited for, so
 //! that faults can meet them; they may fail.
 
+use ottla_wire::internal::SharedSort;
 use anyhow::{Context, Result, bail};
 use ottla_log::metadata::image::ConfigResource;
 use serde_json::{Value, json};
@@ -123,7 +124,7 @@ impl World<'_> {
     pub(crate) fn crowd(&mut self, leader: Host) -> Result<ProcessId> {
         let mut brokers = self.plan.brokers.clone();
         self.random.shuffle(&mut brokers);
-        brokers.sort_by_key(|&id| id != leader);
+        brokers.shared_sort_by_key(|&id| id != leader);
         let assignment = vec![format!("{}:{}", brokers[0], brokers[1]); CROWD_PARTITIONS].join(",");
         self.ask("topics", &format!("--create --topic {CROWD} --replica-assignment {assignment}"))
     }
@@ -189,7 +190,7 @@ impl World<'_> {
         let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(()) };
         let mut replicas = self.plan.brokers.clone();
         self.random.shuffle(&mut replicas);
-        replicas.sort_by_key(|&id| id != to);
+        replicas.shared_sort_by_key(|&id| id != to);
         replicas.truncate(if now.replicas.len() == 1 { 1 } else { pick(&mut self.random, &[2, 3, 3]) });
         self.assign(topic, partition, &replicas)
     }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use ottla_wire::internal::sync::Mutex;
 use anyhow::{Context, Result};
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
@@ -122,7 +122,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
                     is_stopped.store(true, Ordering::Relaxed);
                 }
             }
-            outcomes.lock().unwrap_or_else(PoisonError::into_inner).insert(seed, outcome);
+            outcomes.lock().insert(seed, outcome);
         }
         Ok(())
     };
@@ -130,7 +130,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
         let workers: Vec<_> = processors.iter().map(|&processor| scope.spawn(move || work(processor))).collect();
         workers.into_iter().try_for_each(|worker| worker.join().ok().context("the simulator has panicked")?)
     })?;
-    summarize(&outcomes.into_inner().unwrap_or_else(PoisonError::into_inner), started.elapsed())
+    summarize(&outcomes.into_inner(), started.elapsed())
 }
 
 fn summarize(outcomes: &BTreeMap<u64, Outcome>, elapsed: Duration) -> Result<bool> {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use ottla_wire::internal::sync::RwLock;
 
 use crate::error::StreamsError;
 
@@ -44,7 +46,7 @@ impl MemoryStore {
     /// Returns about how many bytes the store has grown by.
     pub(crate) fn apply(&self, all: Vec<StoreWrites>) -> isize {
         let mut growth = 0;
-        let mut maps = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut maps = self.0.write();
         for StoreWrites { store, writes } in all {
             if maps.len() <= store {
                 maps.resize_with(store + 1, BTreeMap::new);
@@ -65,11 +67,11 @@ impl MemoryStore {
 
 impl ByteStore for MemoryStore {
     fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError> {
-        Ok(self.0.read().unwrap_or_else(PoisonError::into_inner).get(store).and_then(|map| map.get(key).cloned()))
+        Ok(self.0.read().get(store).and_then(|map| map.get(key).cloned()))
     }
 
     fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut Visit<'_>) -> Result<(), StreamsError> {
-        if let Some(map) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(store) {
+        if let Some(map) = self.0.read().get(store) {
             let mut range = map.range::<[u8], _>(bounds(from, to));
             while let Some((key, value)) = if reverse { range.next_back() } else { range.next() }
                 && visit(key, value)

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use ottla_client::producer::partition_for_key;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::Record;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -619,7 +620,7 @@ impl Task {
         let now = if by_clock { self.cx.now_ms } else { self.cx.stream_time };
         let timers = plan.entries[self.subtopology].timers.iter().filter(|timer| timer.by_clock == by_clock);
         let mut due: Vec<_> = timers.map(|timer| (self.cx.state.register(timer.next), timer)).filter(|(next, _)| *next <= now).collect();
-        due.sort_by_key(|(next, _)| *next);
+        due.shared_sort_by_key(|(next, _)| *next);
         for (next, timer) in due {
             if next < 0 {
                 self.cx.state.set(timer.next, now.saturating_add(timer.interval_ms));

@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 
+use ottla_wire::internal::SharedSort;
+
 use crate::band::{Gate, TINY};
 use crate::layout::Layout;
 use crate::reasons::{Measure, Reason};
@@ -22,7 +24,7 @@ fn even_two(layout: &mut Layout<'_>, node: usize, gate: Gate) -> bool {
     let mut volumes = layout.nodes[node].volumes.clone();
     // A cordoned directory is emptied only if a person asks for that.
     volumes.retain(|volume| layout.spaces[*volume].is_open);
-    volumes.sort_by_key(|volume| Reverse(layout.spaces[*volume].fullness()));
+    volumes.shared_sort_by_key(|volume| Reverse(layout.spaces[*volume].fullness()));
     let Some(to) = volumes.pop() else { return false };
     let (begin, least_gain) = if gate == Gate::Open { (END, 1) } else { (BEGIN, BEGIN / 2) };
     for from in volumes {
@@ -34,7 +36,7 @@ fn even_two(layout: &mut Layout<'_>, node: usize, gate: Gate) -> bool {
         let is_free =
             |at: &usize| layout.parts[*at].size > TINY && layout.parts[*at].spared.is_none() && layout.bars_shifting(*at).is_none();
         let mut chosen: Vec<usize> = (0..layout.parts.len()).filter(|at| layout.places(*at).contains(&from)).filter(is_free).collect();
-        chosen.sort_by_key(|at| Reverse(layout.parts[*at].size));
+        chosen.shared_sort_by_key(|at| Reverse(layout.parts[*at].size));
         chosen.retain(|at| {
             let (size, was_uneven) = (layout.parts[*at].size, source.fullness() - target.fullness() > END);
             (source.free, target.free) = (source.free + size, target.free - size);

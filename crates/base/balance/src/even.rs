@@ -7,6 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::SharedSort;
+
 use crate::band::{Band, TINY, best_exchange, most_of};
 use crate::layout::Layout;
 use crate::reasons::{Cause, Measure, Reason};
@@ -79,7 +81,7 @@ pub(crate) fn even(layout: &mut Layout<'_>, measure: Measure) {
         // that a new broker gets some of every topic. Each broker has its own order, or new brokers
         // would share partitions only with each other, and could not trade leaders with the old ones.
         let stride = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(node as u64 + 1);
-        shelf.sort_by_cached_key(|it| {
+        shelf.shared_sort_by_cached_key(|it| {
             let is_old = layout.places_before(it.at).iter().any(|volume| layout.spaces[*volume].node == node);
             (is_old, if measure == Measure::Traffic { -it.weight } else { 0 }, (it.at as u64).wrapping_mul(stride))
         });
@@ -160,7 +162,7 @@ impl Evening {
 /// bytes uneven.
 fn exchange(layout: &mut Layout<'_>, bytes: Band) {
     let mut shelves = shelves(layout, Measure::Traffic, |at| layout.parts[at].rate > 0 || layout.parts[at].size > layout.small);
-    shelves.iter_mut().for_each(|shelf| shelf.sort_by_key(|it| it.weight));
+    shelves.iter_mut().for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
     let mut hopeless = BTreeSet::new();
     by_pairs(layout, Measure::Traffic, |layout, from, to| {
         if hopeless.contains(&(from, to)) {

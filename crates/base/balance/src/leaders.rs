@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use ottla_wire::internal::SharedSort;
+
 use crate::band::{Band, ONE, best_exchange, most_of};
 use crate::layout::Layout;
 use crate::reasons::{Cause, Measure};
@@ -129,7 +131,7 @@ impl Tally {
         let band = Band::of(Measure::Leaders, layout.peers().map(|node| self.totals[node] * ONE));
         let is_uneven = |high: i64, low: i64| high - low >= 2 && band.is_uneven(high * ONE, low * ONE);
         let mut peers: Vec<usize> = layout.peers().collect();
-        peers.sort_by_key(|node| -self.totals[*node]);
+        peers.shared_sort_by_key(|node| -self.totals[*node]);
         if peers.first().zip(peers.last()).is_none_or(|(first, last)| !is_uneven(self.totals[*first], self.totals[*last])) {
             return false;
         }

@@ -4,6 +4,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::SharedSort;
+
 use crate::band::TINY;
 use crate::layout::{Layout, Scope};
 use crate::reasons::{Cause, Measure, Reason};
@@ -26,7 +28,7 @@ pub(crate) fn heal(layout: &mut Layout<'_>, scope: &Scope) -> Left {
     }
     // The partitions in most danger get the room first. Then come the large ones, so that the small
     // ones can fill the gaps.
-    lost.sort_by_key(|(at, ..)| (cluster.partitions[*at].isr.len(), Reverse(layout.parts[*at].size)));
+    lost.shared_sort_by_key(|(at, ..)| (cluster.partitions[*at].isr.len(), Reverse(layout.parts[*at].size)));
     let mut left = Left::new();
     for (at, from, reason) in lost {
         let wait =
@@ -99,7 +101,7 @@ pub(crate) fn relieve(layout: &mut Layout<'_>, scope: &Scope) -> Left {
         }
         let mut held: Vec<usize> = (0..layout.parts.len()).filter(|at| layout.places(*at).contains(&volume)).collect();
         held.retain(|at| layout.parts[*at].size > TINY);
-        held.sort_by_key(|at| layout.parts[*at].size);
+        held.shared_sort_by_key(|at| layout.parts[*at].size);
         let mut obstacle = None;
         for is_local in [true, false] {
             // The largest that are not too large go first, and then the smallest that is enough.

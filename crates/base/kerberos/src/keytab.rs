@@ -5,6 +5,8 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_wire::internal::SharedSort;
+
 use crate::binary::{Cursor, MAX_FILE_BYTES, read_file};
 use crate::crypto::{Enctype, Key};
 use crate::error::{Error, Kind, some_of};
@@ -81,7 +83,7 @@ impl Keytab {
         if keys.is_empty() {
             Enctype::require(first.enctype, &format!("the key{whose} in {name}"))?;
         }
-        keys.sort_by_key(|entry| Reverse(entry.version));
+        keys.shared_sort_by_key(|entry| Reverse(entry.version));
         Ok(keys)
     }
 

@@ -4,8 +4,9 @@
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::{Clock, SystemClock};
 
 use crate::asn1::{self, Value};
@@ -55,7 +56,7 @@ impl TestKdc {
                     .read_exact(&mut length)
                     .and_then(|()| (&stream).take(u32::from_be_bytes(length).into()).read_to_end(&mut request));
                 let Some(realm) = realm.upgrade().filter(|_| !request.is_empty()) else { return };
-                let answer = realm.lock().unwrap_or_else(PoisonError::into_inner).answer(&request);
+                let answer = realm.lock().answer(&request);
                 let _ = stream.write_all(&counted32(&answer));
             }
         });
@@ -63,7 +64,7 @@ impl TestKdc {
     }
 
     pub(crate) fn realm(&self) -> MutexGuard<'_, Realm> {
-        self.realm.lock().unwrap_or_else(PoisonError::into_inner)
+        self.realm.lock()
     }
 
     pub(crate) fn principal(&self, name: &str) -> Principal {

@@ -6,12 +6,11 @@
 
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 
-use crate::lock;
 
 /// Capacities are multiples of this, so that buffers of nearly the same size can replace each other.
 const STEP_BYTES: usize = 64 << 10;
@@ -31,7 +30,7 @@ impl Buffer {
             return Buffer(Vec::with_capacity(capacity));
         }
         let capacity = capacity.next_multiple_of(STEP_BYTES);
-        let spare = lock(&SPARE).take(capacity);
+        let spare = SPARE.lock().take(capacity);
         Buffer(spare.unwrap_or_else(|| Vec::with_capacity(capacity)))
     }
 
@@ -67,7 +66,7 @@ impl AsRef<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         if is_kept(self.0.capacity()) {
-            let mut spare = lock(&SPARE);
+            let mut spare = SPARE.lock();
             spare.keep(std::mem::take(&mut self.0), Instant::now());
             spare.has_thread = spare.has_thread || std::thread::Builder::new().name("spare-buffers".to_owned()).spawn(expire).is_ok();
         }
@@ -78,7 +77,7 @@ impl Drop for Buffer {
 fn expire() {
     loop {
         std::thread::sleep(KEPT_FOR);
-        let mut spare = lock(&SPARE);
+        let mut spare = SPARE.lock();
         spare.trim(Instant::now());
         if spare.buffers.is_empty() {
             spare.has_thread = false;

@@ -24,7 +24,6 @@ mod settings;
 mod store;
 mod upload;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use crate::bucket::Bucket;
 pub use crate::buffers::Buffer;
@@ -35,10 +34,6 @@ pub use crate::error::{Answer, Error, ErrorKind};
 pub use crate::memory::{Fault, Memory, Operation};
 pub use crate::store::{Condition, Object, Version};
 pub use crate::upload::Upload;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::sync::Mutex;
 use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::bucket::Bucket;
 use crate::error::{Error, ErrorKind, Result, conflict, not_found, too_large, unavailable};
-use crate::lock;
 use crate::store::{Condition, Object, Store, Tag, Version, Writer};
 
 static NAMED: Mutex<BTreeMap<String, Weak<Mutex<State>>>> = Mutex::new(BTreeMap::new());
@@ -77,12 +78,12 @@ impl Memory {
     /// Returns a new store, which this process reaches as `memory://NAME` while a clone lives.
     pub fn named(name: &str) -> Memory {
         let memory = Memory(Arc::new(Mutex::new(State { name: name.to_owned(), ..State::default() })));
-        lock(&NAMED).insert(name.to_owned(), Arc::downgrade(&memory.0));
+        NAMED.lock().insert(name.to_owned(), Arc::downgrade(&memory.0));
         memory
     }
 
     pub(crate) fn find(name: &str) -> Option<Memory> {
-        lock(&NAMED).get(name)?.upgrade().map(Memory)
+        NAMED.lock().get(name)?.upgrade().map(Memory)
     }
 
     pub fn bucket(&self) -> Bucket {
@@ -92,43 +93,43 @@ impl Memory {
     /// `decide` gets each request with its whole key.
     pub fn set_faults(&self, decide: impl FnMut(Operation, &str) -> Option<Fault> + Send + 'static) {
         let decide: Box<Decide> = Box::new(decide);
-        lock(&self.0).decide = Some(Arc::new(Mutex::new(decide)));
+        self.0.lock().decide = Some(Arc::new(Mutex::new(decide)));
     }
 
     pub fn clear_faults(&self) {
-        lock(&self.0).decide = None;
+        self.0.lock().decide = None;
     }
 
     pub fn set_clock(&self, now_ms: impl Fn() -> i64 + Send + 'static) {
-        lock(&self.0).clock = Some(Box::new(now_ms));
+        self.0.lock().clock = Some(Box::new(now_ms));
     }
 
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
-        lock(&self.0).objects.iter().map(|(key, (data, _))| (key.clone(), data.clone())).collect()
+        self.0.lock().objects.iter().map(|(key, (data, _))| (key.clone(), data.clone())).collect_map()
     }
 
     pub fn insert(&self, key: &str, data: Bytes) {
-        lock(&self.0).insert(key, data);
+        self.0.lock().insert(key, data);
     }
 
     pub fn remove(&self, key: &str) -> Option<Bytes> {
-        lock(&self.0).objects.remove(key).map(|(data, _)| data)
+        self.0.lock().objects.remove(key).map(|(data, _)| data)
     }
 
     pub fn requests(&self, operation: Operation) -> u64 {
-        lock(&self.0).requests[operation as usize]
+        self.0.lock().requests[operation as usize]
     }
 
     async fn serve<T>(&self, operation: Operation, key: &str, work: impl FnOnce(&mut State, Option<Fault>) -> Result<T>) -> Result<T> {
-        lock(&self.0).requests[operation as usize] += 1;
-        let decide = lock(&self.0).decide.clone();
-        let fault = decide.as_ref().and_then(|decide| (*lock(decide))(operation, key));
+        self.0.lock().requests[operation as usize] += 1;
+        let decide = self.0.lock().decide.clone();
+        let fault = decide.as_ref().and_then(|decide| (*decide.lock())(operation, key));
         match fault {
             Some(Fault::Fail(kind)) => return Err(Error::new(kind, "the store fails on purpose")),
             Some(Fault::Delay(time)) => tokio::time::sleep(time).await,
             _ => {}
         }
-        let result = work(&mut lock(&self.0), fault);
+        let result = work(&mut self.0.lock(), fault);
         if fault == Some(Fault::LoseAnswer) { Err(unavailable("the answer is lost on purpose")) } else { result }
     }
 }
@@ -152,7 +153,7 @@ fn object((key, (data, modified_ms)): (&String, &(Bytes, i64))) -> Object {
 #[async_trait]
 impl Store for Memory {
     fn url(&self) -> String {
-        format!("memory://{}", lock(&self.0).name)
+        format!("memory://{}", self.0.lock().name)
     }
 
     async fn check(&self, prefix: &str) -> Result<()> {

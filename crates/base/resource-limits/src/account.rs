@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use ottla_wire::internal::sync::Mutex;
 
 use crate::marks::{Mark, Marks};
 
@@ -20,7 +22,7 @@ pub(crate) struct Account {
 
 impl Account {
     pub(crate) fn of(marks: Marks) -> Arc<Account> {
-        let (mut all, stem) = (ALL.lock().unwrap_or_else(PoisonError::into_inner), marks.stem());
+        let (mut all, stem) = (ALL.lock(), marks.stem());
         all.get(&stem).and_then(Weak::upgrade).unwrap_or_else(|| {
             let account = Arc::new(Account { marks, faults: AtomicU64::new(0), slow_turns: AtomicU32::new(0), mark: Mutex::default() });
             all.retain(|_, known| known.strong_count() > 0);
@@ -30,26 +32,22 @@ impl Account {
     }
 
     pub(crate) fn all() -> Vec<Arc<Account>> {
-        ALL.lock().unwrap_or_else(PoisonError::into_inner).values().filter_map(Weak::upgrade).collect()
-    }
-
-    fn mark(&self) -> MutexGuard<'_, Option<Mark>> {
-        self.mark.lock().unwrap_or_else(PoisonError::into_inner)
+        ALL.lock().values().filter_map(Weak::upgrade).collect()
     }
 
     pub(crate) fn is_blamed(&self) -> bool {
-        self.mark().is_some()
+        self.mark.lock().is_some()
     }
 
     /// Makes the end of the process count against the job, if that comes before `acquit`.
     pub(crate) fn blame(&self, reason: &str) {
-        let mut mark = self.mark();
+        let mut mark = self.mark.lock();
         if mark.is_none() {
             *mark = self.marks.write(reason).ok();
         }
     }
 
     pub(crate) fn acquit(&self) {
-        *self.mark() = None;
+        *self.mark.lock() = None;
     }
 }

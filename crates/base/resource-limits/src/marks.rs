@@ -12,6 +12,8 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use ottla_wire::internal::SharedSort;
+
 /// Two ends that lie further apart do not keep a service from its work.
 const WITHIN: Duration = Duration::from_secs(24 * 3600);
 const MAX_REASON_BYTES: u64 = 200;
@@ -118,7 +120,7 @@ impl Marks {
         };
         let paths = fs::read_dir(&self.folder).ok().filter(|_| self.root.is_trusted())?.flatten().map(|entry| entry.path());
         let mut ends: Vec<_> = paths.filter(|path| path.with_extension("") == self.stem()).filter_map(end).collect();
-        ends.sort();
+        ends.shared_sort();
         let ((later, second), (earlier, first)) = (ends.pop()?, ends.pop()?);
         (later.duration_since(earlier).ok()? < WITHIN).then(|| SetAside { reasons: [first, second], folder: self.folder.clone() })
     }

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
+
+use ottla_wire::internal::sync::Mutex;
 
 use crate::account::Account;
 
@@ -38,18 +40,18 @@ impl Thread {
     fn register() -> Arc<Thread> {
         let folder = std::fs::read_link("/proc/thread-self").ok().map(|link| Path::new("/proc").join(link));
         let thread = Arc::new(Thread { folder, work: Mutex::default() });
-        let mut all = THREADS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = THREADS.lock();
         all.retain(|known| known.strong_count() > 0);
         all.push(Arc::downgrade(&thread));
         thread
     }
 
     fn all() -> Vec<Arc<Thread>> {
-        THREADS.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect()
+        THREADS.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
     fn work(&self) -> MutexGuard<'_, Work> {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+        self.work.lock()
     }
 
     fn read(&self, file: &str) -> Option<Vec<u8>> {

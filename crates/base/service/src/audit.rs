@@ -4,12 +4,11 @@
 //! rate, and the next line says how many were left out.
 
 use std::fmt::Display;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use ottla_wire::internal::sync::Mutex;
 use tracing::{info, warn};
 
-use crate::lock;
 
 const REFUSALS_AT_ONCE: u32 = 1000;
 const TIME_FOR_A_REFUSAL: Duration = Duration::from_millis(100);
@@ -29,7 +28,7 @@ pub(crate) fn changed(service: &str, who: &dyn Display, what: &str) {
 
 pub(crate) fn refused(service: &str, who: &dyn Display, what: &str, why: &str) {
     let left_out = {
-        let ((paid_at, left_out), now) = (&mut *lock(&REFUSALS), Instant::now());
+        let ((paid_at, left_out), now) = (&mut *REFUSALS.lock(), Instant::now());
         let paid = paid_at.map_or(now, |at| at.max(now));
         if paid > now + TIME_FOR_A_REFUSAL * REFUSALS_AT_ONCE {
             *left_out += 1;

@@ -6,9 +6,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 use ottla_client::admin::AclBindingFilter;
 use ottla_client::conn::AuthenticationError;
 use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode};
@@ -21,7 +23,6 @@ use ottla_wire::protocol::acls::AclOperation;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use crate::lock;
 
 const CLIENT_ID: &str = "ottla-logins";
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
@@ -59,7 +60,7 @@ pub fn mechanisms(own: &Properties) -> Vec<&'static str> {
     // PLAIN sends the password as it is, so it is tried without TLS only if the properties name it.
     let mut mechanisms = Vec::from(MECHANISMS);
     mechanisms.retain(|it| *it != "PLAIN" || named == Some("PLAIN") || has_tls(own));
-    mechanisms.sort_by_key(|it| Some(*it) != named);
+    mechanisms.shared_sort_by_key(|it| Some(*it) != named);
     mechanisms
 }
 
@@ -124,18 +125,18 @@ impl ClusterUsers {
 
     async fn accepts(&self, user: &str, password: &Secret) -> Result<bool, ClientError> {
         let mut mechanisms = mechanisms(&self.client);
-        if let Some(known) = lock(&self.accepted).get(user).filter(|known| known.password.matches(password.expose().as_bytes())) {
+        if let Some(known) = self.accepted.lock().get(user).filter(|known| known.password.matches(password.expose().as_bytes())) {
             if known.at.elapsed() < LOGIN_HOLDS {
                 return Ok(true);
             }
-            mechanisms.sort_by_key(|mechanism| *mechanism != known.mechanism);
+            mechanisms.shared_sort_by_key(|mechanism| *mechanism != known.mechanism);
         }
         for mechanism in mechanisms {
             let at = Instant::now();
             match connect(with_login(&self.client, user, password, mechanism)).await {
                 Ok(cluster) => {
                     cluster.close();
-                    lock(&self.accepted).insert(user.to_owned(), Accepted { password: password.clone(), mechanism, at });
+                    self.accepted.lock().insert(user.to_owned(), Accepted { password: password.clone(), mechanism, at });
                     return Ok(true);
                 }
                 Err(error) if matches!(error.authentication(), Some(AuthenticationError::Login(_) | AuthenticationError::Mechanism(_))) => {

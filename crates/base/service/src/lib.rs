@@ -35,9 +35,5 @@ pub mod throttle;
 pub mod variables;
 pub mod websocket;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

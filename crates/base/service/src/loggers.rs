@@ -13,8 +13,9 @@ mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{MutexGuard, OnceLock};
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;
@@ -23,6 +24,7 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
+use ottla_wire::internal::{Collect, SharedSort};
 
 pub use self::warnings::warnings_of;
 use ottla_wire::common::loggers::{Line, checked_filter, logger_name, module_path};
@@ -92,7 +94,7 @@ impl Loggers {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns whether a logger of this name exists, or one that it contains.
@@ -106,11 +108,11 @@ impl Loggers {
     /// `also` even if they have not been used.
     pub fn list(&self, also: &[&str]) -> Vec<(String, String)> {
         let state = self.state();
-        let mut names: BTreeSet<&str> = also.iter().copied().chain(state.seen.iter().map(String::as_str)).collect();
+        let mut names: BTreeSet<&str> = also.iter().copied().chain(state.seen.iter().map(String::as_str)).collect_set();
         names.extend(state.levels.keys().map(String::as_str));
         let mut all: Vec<(String, String)> = names.into_iter().map(|name| (name.to_owned(), state.level(name).to_owned())).collect();
         all.push((ROOT.to_owned(), state.root.clone()));
-        all.sort();
+        all.shared_sort();
         all
     }
 

@@ -6,11 +6,11 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::lock;
 
 /// Who holds a share: a user wherever the requests come from, or without a login an address.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -61,7 +61,7 @@ impl Shares {
     }
 
     fn add(&self, holder: &Holder, amount: usize) -> bool {
-        let (sum, parts) = &mut *lock(&self.held);
+        let (sum, parts) = &mut *self.held.lock();
         let own = parts.get(holder).map_or(amount, |own| own + amount);
         let fits = own <= self.for_one && *sum + amount <= self.total;
         if fits {
@@ -83,7 +83,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let (sum, parts) = &mut *lock(&self.shares.held);
+        let (sum, parts) = &mut *self.shares.held.lock();
         *sum -= self.amount;
         if let Some(own) = parts.remove(&self.holder).map(|own| own - self.amount).filter(|own| *own > 0) {
             parts.insert(self.holder.clone(), own);
@@ -113,7 +113,7 @@ impl<Key: Eq + Hash> Turns<Key> {
 
     pub async fn take(&self, holder: Key) -> Turn {
         let queue = {
-            let mut own = lock(&self.own);
+            let mut own = self.own.lock();
             own.get(&holder).and_then(Weak::upgrade).unwrap_or_else(|| {
                 let queue = Arc::new(Semaphore::new(self.for_one));
                 own.retain(|_, queue| queue.strong_count() > 0);

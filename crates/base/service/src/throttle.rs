@@ -8,13 +8,13 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::internal::Backoff;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::lock;
 use crate::shares::{Holder, Turns};
 
 /// The first pause is that of a broker's `connection.failed.authentication.delay.ms`.
@@ -96,7 +96,7 @@ impl Throttle {
     }
 
     fn with_record<T>(&self, key: &(Holder, u64), work: impl FnOnce(&mut Record) -> T) -> T {
-        let (mut records, now) = (lock(&self.records), Instant::now());
+        let (mut records, now) = (self.records.lock(), Instant::now());
         if records.len() >= MAX_REMEMBERED {
             // The younger half stays, so a guesser cannot push out the record that it is using.
             let mut times: Vec<Instant> = records.values().map(|record| record.used).collect();

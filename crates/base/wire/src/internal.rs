@@ -2,6 +2,7 @@
 
 pub use crate::common::backoff::Backoff;
 pub use crate::common::collect::Collect;
+pub use crate::common::sort::SharedSort;
 
 /// `HOST:PORT`.
 pub mod address {
@@ -31,6 +32,11 @@ pub mod process {
 /// The states of the services beside a broker.
 pub mod service_report {
     pub use crate::protocol::service_report::*;
+}
+
+/// Locks without poisoning.
+pub mod sync {
+    pub use crate::common::sync::*;
 }
 
 /// The topic configs of schema validation.

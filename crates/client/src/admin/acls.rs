@@ -5,7 +5,9 @@ use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, R
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_acls_request::AclCreation;
 use ottla_wire::protocol::messages::delete_acls_request::DeleteAclsFilter;
-use ottla_wire::protocol::messages::{CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse};
+use ottla_wire::protocol::messages::{
+    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
+};
 
 use super::{Admin, NOT_ANSWERED, Results};
 use crate::error::{ApiError, ClientError};

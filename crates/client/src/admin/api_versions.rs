@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tokio::task::JoinSet;
 use ottla_wire::protocol::codec::VersionRange;
+use tokio::task::JoinSet;
 
 use super::{Admin, Results};
 use crate::pool::Use;

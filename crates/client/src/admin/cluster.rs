@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -93,7 +93,7 @@ impl Admin {
                 .into_iter()
                 .map(|it| DescribedBroker { id: it.broker_id, host: it.host, port: it.port, rack: it.rack, is_fenced: it.is_fenced })
                 .collect();
-            brokers.sort_by_key(|broker| broker.id);
+            brokers.shared_sort_by_key(|broker| broker.id);
             Ok(ClusterDescription {
                 cluster_id: Some(response.cluster_id).filter(|id| !id.is_empty()),
                 controller_id: (response.controller_id >= 0).then_some(response.controller_id),

@@ -8,7 +8,9 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_topics_response::CreatableTopicConfigs;
 use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_wire::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use ottla_wire::protocol::messages::{AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request, incremental_alter_configs_request};
+use ottla_wire::protocol::messages::{
+    AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request, incremental_alter_configs_request,
+};
 
 use super::{Admin, Results, Target, spread};
 use crate::boxed::Boxed;

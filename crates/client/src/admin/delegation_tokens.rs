@@ -4,7 +4,9 @@
 use bytes::Bytes;
 use ottla_wire::protocol::messages::create_delegation_token_request::CreatableRenewers;
 use ottla_wire::protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
-use ottla_wire::protocol::messages::{CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest};
+use ottla_wire::protocol::messages::{
+    CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest,
+};
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};

@@ -1,11 +1,11 @@
 //! Reads the committed offsets of many groups with one OffsetFetch request for each coordinator.
 
-use tokio::task::JoinSet;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::OffsetFetchRequest;
 use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_wire::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use tokio::task::JoinSet;
 
 use super::{Admin, OffsetAndMetadata, Results, all_failed};
 use crate::boxed::SendBoxed;

@@ -2,12 +2,11 @@
 //! broker is asked for a list.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
-use ottla_wire::internal::Collect;
-use tokio::task::JoinSet;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -16,7 +15,11 @@ use ottla_wire::protocol::messages::describe_groups_response;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
-use ottla_wire::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
+use ottla_wire::protocol::messages::{
+    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
+    LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+};
+use tokio::task::JoinSet;
 
 use super::{Admin, Results, all_failed, authorized_operations, group_offsets, spread};
 use crate::boxed::Boxed;
@@ -236,15 +239,15 @@ struct Refused(Mutex<BTreeMap<String, Option<String>>>);
 
 impl Refused {
     fn insert(&self, group: String, message: Option<String>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(group, message);
+        self.0.lock().insert(group, message);
     }
 
     fn contains(&self, group: &str) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(group)
+        self.0.lock().contains_key(group)
     }
 
     fn message(&self, group: &str) -> Option<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(group).cloned().flatten()
+        self.0.lock().get(group).cloned().flatten()
     }
 }
 
@@ -275,7 +278,7 @@ impl Admin {
                     Ok(groups) => seen.extend(groups.into_iter().map(|group| (group.group_id.clone(), group))),
                 }
             }
-            listed.errors.sort_by_key(|(broker, _)| *broker);
+            listed.errors.shared_sort_by_key(|(broker, _)| *broker);
             listed.groups = seen.into_values().collect();
             Ok(listed)
         })
@@ -425,7 +428,7 @@ impl Admin {
                 upgraded: (member.member_type != -1).then_some(member.member_type == 1),
             })
             .collect();
-        members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+        members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
         ConsumerGroupDescription {
             group_id: group.group_id,
             is_simple_consumer_group: false,
@@ -453,7 +456,7 @@ impl Admin {
                 assignment: member.member_assignment,
             })
             .collect();
-        members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+        members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
         ClassicGroupDescription {
             group_id: group.group_id,
             protocol: group.protocol_type,

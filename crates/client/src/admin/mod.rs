@@ -65,12 +65,12 @@ pub use streams_groups::{
 pub use topics::{CreatedTopic, NewPartitions, NewTopic, TopicDescription, TopicListing, TopicPartitionInfo};
 pub use transactions::{AbortTransactionSpec, ListTransactionsFilter, TransactionDescription, TransactionListing, TransactionState};
 
-use ottla_wire::internal::Collect;
-use tokio::task::JoinSet;
-use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::cluster::{Cluster, CoordinatorKind};
 use super::config::ClientConfig;

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::describe_producers_request::TopicRequest;
 use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 

@@ -8,7 +8,9 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_wire::protocol::messages::describe_quorum_response::ReplicaState;
-use ottla_wire::protocol::messages::{DescribeQuorumRequest, UnregisterBrokerRequest, UnregisterControllerRequest, UnregisterControllerResponse};
+use ottla_wire::protocol::messages::{
+    DescribeQuorumRequest, UnregisterBrokerRequest, UnregisterControllerRequest, UnregisterControllerResponse,
+};
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use ottla_wire::protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
-use ottla_wire::protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
+use ottla_wire::protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse,
+};
 
 use super::{Admin, Results, spread};
 use crate::error::{ApiError, ClientError};

@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_wire::internal::Collect;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::scram::{Mechanism, random_salt};
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use ottla_wire::protocol::messages::describe_user_scram_credentials_request::UserName;
-use ottla_wire::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest};
+use ottla_wire::protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
+};
 
 use super::{Admin, Results, spread};
 use crate::error::{ApiError, ClientError};

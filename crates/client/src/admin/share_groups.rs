@@ -3,13 +3,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::alter_share_group_offsets_request::{AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic};
+use ottla_wire::protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
 use ottla_wire::protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use ottla_wire::protocol::messages::describe_share_group_offsets_request::{DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic};
-use ottla_wire::protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse, share_group_describe_response};
+use ottla_wire::protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
+use ottla_wire::protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+    share_group_describe_response,
+};
 
 use super::groups::GroupState;
 use super::{Admin, Results, authorized_operations, spread};
@@ -75,7 +83,7 @@ impl Admin {
             let described = response.groups.into_iter().map(|group| {
                 let outcome = ApiError::check(group.error_code, group.error_message);
                 let mut members: Vec<ShareMemberDescription> = group.members.into_iter().map(member).collect();
-                members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+                members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
                 let description = ShareGroupDescription {
                     group_id: group.group_id.clone(),
                     members,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
+use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::messages::streams_group_describe_response::{self, Assignment, TaskIds, TaskOffset, TopicInfo};
 use ottla_wire::protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
@@ -185,7 +185,7 @@ pub fn streams_group_details<'a>(
             let described = response.groups.into_iter().map(|group| {
                 let outcome = ApiError::check(group.error_code, group.error_message);
                 let mut members: Vec<StreamsMemberDescription> = group.members.into_iter().map(member).collect();
-                members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+                members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
                 let description = StreamsGroupDescription {
                     group_id: group.group_id.clone(),
                     group_epoch: group.group_epoch,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -12,7 +12,10 @@ use ottla_wire::protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_wire::protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use ottla_wire::protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition;
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_wire::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, DescribeTopicPartitionsRequest, MetadataRequest};
+use ottla_wire::protocol::messages::{
+    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
+    DeleteTopicsResponse, DescribeTopicPartitionsRequest, MetadataRequest,
+};
 
 use super::configs::ConfigEntry;
 use super::{Admin, Results, authorized_operations, spread};
@@ -97,7 +100,7 @@ impl Admin {
             .into_iter()
             .filter_map(|topic| Some(TopicListing { name: topic.name?, topic_id: topic.topic_id, is_internal: topic.is_internal }))
             .collect();
-        listings.sort_by(|a, b| a.name.cmp(&b.name));
+        listings.shared_sort_by(|a, b| a.name.cmp(&b.name));
         Ok(listings)
     }
 
@@ -150,7 +153,7 @@ impl Admin {
 
     async fn describe_by_pages(&self, partitions_a_page: i32, names: &[String]) -> Result<Results<String, TopicDescription>, ClientError> {
         let mut sorted = names.to_vec();
-        sorted.sort();
+        sorted.shared_sort();
         sorted.dedup();
         let mut found: Results<String, TopicDescription> = BTreeMap::new();
         let mut cursor: Option<Cursor> = None;
@@ -202,7 +205,7 @@ impl Admin {
             }
         }
         for description in found.values_mut().flatten() {
-            description.partitions.sort_by_key(|partition| partition.partition);
+            description.partitions.shared_sort_by_key(|partition| partition.partition);
         }
         Ok(found)
     }
@@ -221,7 +224,7 @@ impl Admin {
             let id = topic.topic_id;
             let outcome = ApiError::check(topic.error_code, None).map(|()| {
                 let mut partitions: Vec<TopicPartitionInfo> = topic.partitions.iter().map(|it| partition_metadata(it).into()).collect();
-                partitions.sort_by_key(|partition| partition.partition);
+                partitions.shared_sort_by_key(|partition| partition.partition);
                 TopicDescription {
                     name: name.clone(),
                     topic_id: id,

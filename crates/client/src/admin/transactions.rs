@@ -5,11 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use ottla_wire::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, InitProducerIdRequest, ListTransactionsRequest, ListTransactionsResponse, WriteTxnMarkersRequest};
+use ottla_wire::protocol::messages::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, InitProducerIdRequest, ListTransactionsRequest, ListTransactionsResponse,
+    WriteTxnMarkersRequest,
+};
 
 use super::groups::named;
 use super::{Admin, Item, Results, Target, wire_millis};

@@ -4,12 +4,13 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout_at};
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::identity::has_wrong_cluster;
 use super::{AutoCreate, Cluster, Inner, Topics};
@@ -38,7 +39,7 @@ impl Cluster {
             for last in 1..brokers.len() {
                 brokers.swap(last, random.below(last as u64 + 1) as usize);
             }
-            brokers.sort_by_key(|(standing, _)| *standing);
+            brokers.shared_sort_by_key(|(standing, _)| *standing);
         }
         if let Some(connection) = brokers.first().and_then(|(_, best)| self.inner.pool.open(best.id, Use::General, &best.host, best.port)) {
             return Ok(self.lent(connection));
@@ -191,9 +192,8 @@ impl Cluster {
     /// Stores the feature levels of a new connection if their epoch is the highest so far.
     fn learn_features(&self, connection: &Connection) {
         let served = connection.served();
-        if let Ok(mut features) = self.inner.features.lock()
-            && served.finalized_features_epoch > features.0
-        {
+        let mut features = self.inner.features.lock();
+        if served.finalized_features_epoch > features.0 {
             *features = (served.finalized_features_epoch, served.finalized_features.clone());
         }
     }

@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     fn cached_coordinator(&self, kind: CoordinatorKind, key: &str) -> Option<i32> {
-        self.inner.coordinators.lock().ok()?.get(&(kind, key.to_owned())).copied()
+        self.inner.coordinators.lock().get(&(kind, key.to_owned())).copied()
     }
 
     #[inline(never)]
@@ -98,16 +98,14 @@ impl Cluster {
         if !is_known {
             self.update_broker(broker);
         }
-        if let Ok(mut cache) = self.inner.coordinators.lock() {
-            cache.insert((kind, key.to_owned()), id);
-        }
+        self.inner.coordinators.lock().insert((kind, key.to_owned()), id);
         id
     }
 
     /// Makes the next call look up the coordinator again. If it has left a request unanswered, the
     /// other requests that wait for it fail too, so that they can go to its successor.
     pub fn forget_coordinator(&self, kind: CoordinatorKind, key: &str) {
-        let forgotten = self.inner.coordinators.lock().ok().and_then(|mut cache| cache.remove(&(kind, key.to_owned())));
+        let forgotten = self.inner.coordinators.lock().remove(&(kind, key.to_owned()));
         if let Some(broker) = forgotten {
             self.inner.pool.give_up_coordinator(broker);
         }

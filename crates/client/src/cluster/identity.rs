@@ -15,14 +15,15 @@
 //! accepts another node id at an address that the bootstrap servers confirm, unless the user has set
 //! `metadata.cluster.check.enable`.
 
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::time::Instant;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse};
+use tokio::time::Instant;
 
 use super::{AutoCreate, Cluster, Topics, controllers, metadata_request};
 use crate::boxed::Boxed;
@@ -72,7 +73,7 @@ impl IdentityCheck {
     }
 
     fn proxied(&self) -> MutexGuard<'_, Vec<Broker>> {
-        self.proxied.lock().unwrap_or_else(PoisonError::into_inner)
+        self.proxied.lock()
     }
 }
 

@@ -19,17 +19,19 @@ mod coordinators;
 mod identity;
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_wire::protocol::messages::metadata_response::MetadataResponseBroker;
 use ottla_wire::protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse};
+use tokio::time::{Instant, timeout_at};
 
 use self::identity::IdentityCheck;
 use crate::boxed::{Boxed, SendBoxed};
@@ -215,11 +217,11 @@ impl Cluster {
 
     /// Returns what the client knows now, without a request.
     pub fn metadata(&self) -> Arc<Metadata> {
-        Arc::clone(&self.inner.metadata.read().unwrap_or_else(std::sync::PoisonError::into_inner))
+        Arc::clone(&self.inner.metadata.read())
     }
 
     fn replace(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) {
-        let mut metadata = self.inner.metadata.write().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut metadata = self.inner.metadata.write();
         if let Some(next) = change(&metadata) {
             self.inner.pool.close_moved(next.brokers.values());
             *metadata = Arc::new(next);
@@ -291,12 +293,8 @@ impl Cluster {
             }
             self.inform_guard(&response)?;
             self.replace(|metadata| Some(metadata.updated(&response, version, matches!(topics, Topics::All))));
-            if let Ok(mut fetched) = self.inner.brokers_fetched.lock() {
-                *fetched = Instant::now();
-            }
-            if let Ok(mut wanted) = self.inner.metadata_wanted.lock() {
-                *wanted = None;
-            }
+            *self.inner.brokers_fetched.lock() = Instant::now();
+            *self.inner.metadata_wanted.lock() = None;
             self.adopt(&response, connection).await;
             Ok(response)
         })
@@ -328,9 +326,7 @@ impl Cluster {
             let new_id = new.cluster_id.as_deref().unwrap_or_default();
             tracing::warn!("cluster {new_id} has replaced cluster {old_id} at the bootstrap servers; continuing with the new one");
             self.inner.pool.close();
-            if let Ok(mut features) = self.inner.features.lock() {
-                *features = (-1, HashMap::new());
-            }
+            *self.inner.features.lock() = (-1, HashMap::new());
         }
         Ok(())
     }
@@ -339,7 +335,7 @@ impl Cluster {
     /// `metadata.recovery.rebootstrap.trigger.ms`.
     fn rebootstrap_if_overdue(&self) {
         let Some(after) = self.inner.rebootstrap_after else { return };
-        let Ok(mut wanted) = self.inner.metadata_wanted.lock() else { return };
+        let mut wanted = self.inner.metadata_wanted.lock();
         let since = wanted.get_or_insert_with(Instant::now);
         if since.elapsed() > after {
             *since = Instant::now();
@@ -457,7 +453,7 @@ impl Cluster {
             fresh && metadata.leader(partition).is_some()
         };
         let mut wanted: Vec<String> = partitions.iter().filter(|it| !known(it)).map(|it| it.topic.clone()).collect();
-        wanted.sort();
+        wanted.shared_sort();
         wanted.dedup();
         let mut errors: HashMap<String, ClientError> = HashMap::new();
         if !wanted.is_empty() {
@@ -552,13 +548,13 @@ impl Cluster {
     /// Returns the epoch of the newest feature levels that a broker has announced, and the level of
     /// this feature (0 if it is not in use). Returns `None` if no broker has announced any.
     pub fn finalized_feature(&self, name: &str) -> Option<(i64, i16)> {
-        let features = self.inner.features.lock().ok()?;
+        let features = self.inner.features.lock();
         (features.0 >= 0).then(|| (features.0, features.1.get(name).copied().unwrap_or(0)))
     }
 
     /// Fetches the brokers again if the cached ones are too old.
     pub async fn refresh_if_old(&self) -> Result<(), ClientError> {
-        let old = self.inner.brokers_fetched.lock().is_ok_and(|fetched| fetched.elapsed() >= self.inner.max_age);
+        let old = self.inner.brokers_fetched.lock().elapsed() >= self.inner.max_age;
         if old {
             self.refresh(Topics::None, AutoCreate::Never).await?;
         }

@@ -25,17 +25,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use bootstrap::BootstrapServer;
+use ottla_security::internal::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND};
+use ottla_security::settings::Settings;
 use ottla_wire::common::properties::BEYOND_KAFKA;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::api_key::ApiKey;
-use ottla_security::internal::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND};
-use ottla_security::settings::Settings;
 
-use connect_to::{CONNECT_TO, CONNECT_TO_OVERRIDES};
-use value::{Value, parse, parse_type};
 use crate::address_map::AddressMap;
 use crate::credentials::Credentials;
 use crate::guard::ChangeGuard;
+use connect_to::{CONNECT_TO, CONNECT_TO_OVERRIDES};
+use value::{Value, parse, parse_type};
 
 /// The time limit for the first connection if `socket.connection.setup.timeout.ms` is not set.
 /// Kafka's default is 10 s.
@@ -678,7 +678,7 @@ mod tests {
             }
         }
         let mut text = String::new();
-        for folder in ["src", "../cli/src", "../tools/src"] {
+        for folder in ["src", "../tools/cli/src", "../tools/admin-tools/src", "../tools/commands/src"] {
             read(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut text);
         }
         let applied = definitions::DEFINITIONS.iter().filter(|definition| definition.effect == Effect::Applied);

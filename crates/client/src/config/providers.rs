@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::common::config_providers::{self, ProviderError};
 use ottla_security::internal::take_commands;
+use ottla_wire::common::config_providers::{self, ProviderError};
 
 use super::{ConfigError, Source};
 

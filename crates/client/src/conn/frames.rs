@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use ottla_security::transport::ReadHalf;
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout_at};
-use ottla_security::transport::ReadHalf;
 
 use super::login::Session;
 use super::spares::Spares;

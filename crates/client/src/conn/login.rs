@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until};
+use ottla_security::internal::{NoLogin, begin_login, note_refusal, prepare_login};
+use ottla_security::sasl::SaslClient;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use ottla_security::internal::{NoLogin, begin_login, note_refusal, prepare_login};
-use ottla_security::sasl::SaslClient;
+use tokio::time::{Instant, sleep_until};
 
 use super::errors::{AuthenticationError, ConnectFailure, ConnectFailures, Disconnect};
 use super::writer::Writer;

@@ -30,25 +30,26 @@ use std::fmt;
 use std::io;
 use std::marker::PhantomData;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ottla_wire::internal::sync::Mutex;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
+use super::config::{ClientConfig, SETUP_TIMEOUT};
+pub use super::credentials::Credentials;
 pub use errors::{AuthenticationError, ConnectError, ConnectFailure, ConnectFailures, Disconnect, RequestError};
 use frames::{read_frames, write_frames};
 use login::Session;
-use writer::Writer;
-use super::config::{ClientConfig, SETUP_TIMEOUT};
-pub use super::credentials::Credentials;
 use ottla_wire::protocol::api_key::{Api, ApiKey};
 use ottla_wire::protocol::codec::{Chunk, DecodeError, EncodeError, Message, Reader, Request, VersionRange};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::frame::{Frame, encode_request};
 use ottla_wire::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use writer::Writer;
 
 use super::guard::ChangeGuard;
 
@@ -226,9 +227,7 @@ impl Shared {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing panics while the lock is held, so a poisoned lock cannot guard an inconsistent
-        // state.
-        self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn throttled_until(&self) -> Option<Instant> {

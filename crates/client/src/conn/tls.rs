@@ -2,9 +2,9 @@
 
 use std::io::{self, ErrorKind};
 
-use tokio::net::TcpStream;
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::transport::{self, TlsStream, Transport};
+use tokio::net::TcpStream;
 
 use super::errors::{AuthenticationError, Disconnect};
 use super::reason;

@@ -4,9 +4,9 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use tokio::io::AsyncWriteExt;
-use ottla_wire::protocol::codec::Request;
 use ottla_security::transport::WriteHalf;
+use ottla_wire::protocol::codec::Request;
+use tokio::io::AsyncWriteExt;
 
 use super::{Disconnect, Outgoing, RequestError, Shared, reason};
 

@@ -188,8 +188,8 @@ fn name(by_id: bool, topic: &str, topic_id: Uuid) -> (String, Uuid) {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
     use super::*;
+    use ottla_wire::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 
     const ID: Uuid = Uuid::from_u128(7);
 

@@ -15,7 +15,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::protocol::batch::{BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, OldMessages, Record, TimestampType};
+use ottla_wire::internal::SharedSort;
+use ottla_wire::protocol::batch::{
+    BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, OldMessages, Record, TimestampType,
+};
 use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
 
 use super::{ConsumerRecord, LentRecord};
@@ -68,7 +71,7 @@ impl Fetched {
         mut aborted: Vec<AbortedTransaction>,
         reading: Reading,
     ) -> Fetched {
-        aborted.sort_by_key(|transaction| transaction.first_offset);
+        aborted.shared_sort_by_key(|transaction| transaction.first_offset);
         Fetched {
             topic: Arc::from(partition.topic.as_str()),
             partition,

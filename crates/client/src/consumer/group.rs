@@ -15,10 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::Notify;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::JoinGroupResponse;
+use tokio::sync::Notify;
 
 use super::assignors::{Assignor, Member, TopicRacks};
 use super::commits::Positions;
@@ -241,7 +242,7 @@ impl ConsumerProtocol {
             members.push(read.map_err(|error| inconsistent(format!("the subscription of {} cannot be read: {error}", member.member_id)))?);
         }
         let mut wanted: Vec<String> = members.iter().flat_map(|member| member.topics.iter().cloned()).collect();
-        wanted.sort();
+        wanted.shared_sort();
         wanted.dedup();
         if !wanted.is_empty() {
             let cluster = self.shared.cluster.clone();
@@ -280,7 +281,7 @@ impl ConsumerProtocol {
         let partitions =
             protocol::read_assignment(assignment).map_err(|error| inconsistent(format!("the assignment cannot be read: {error}")))?;
         self.last_assigned = Some((partitions.clone(), group.generation()));
-        let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect();
+        let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect_set();
         {
             let mut state = self.shared.state();
             state.last_member = state.member.clone();
@@ -289,8 +290,8 @@ impl ConsumerProtocol {
                 return Err(Next::Join.into());
             }
         }
-        let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect();
-        let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect();
+        let owned: BTreeSet<TopicPartition> = self.shared.state().assigned().keys().cloned().collect_set();
+        let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect_set();
         if !taken.is_empty() {
             let mut positions = self.permission(group, taken.clone()).await?;
             positions.retain(|partition, _| taken.contains(partition));

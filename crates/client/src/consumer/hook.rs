@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
+use tokio::time::Instant;
 
 use super::state::State;
 use super::{Consumer, ConsumerError, ConsumerRecord, RebalanceEvent};

@@ -37,11 +37,12 @@ mod settings;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_wire::internal::Collect;
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
@@ -140,15 +141,14 @@ struct Shared {
     closing: watch::Sender<bool>,
     /// Goes to [`commits`].
     commits: mpsc::UnboundedSender<commits::Commit>,
-    listener: Mutex<Option<RebalanceListener>>,
+    /// Poisoned once the listener has panicked, so that it is not called again.
+    listener: std::sync::Mutex<Option<RebalanceListener>>,
     fetch_observer: OnceLock<FetchObserver>,
 }
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing panics while the lock is held, so a poisoned lock cannot guard an inconsistent
-        // state.
-        self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Stores an error for the next poll. If the same error returns while there is no poll, it is
@@ -277,7 +277,7 @@ impl Consumer {
             group_wake: Notify::new(),
             closing: watch::Sender::new(false),
             commits,
-            listener: Mutex::default(),
+            listener: std::sync::Mutex::default(),
             fetch_observer: OnceLock::new(),
         });
         tokio::spawn(commits::run(Arc::clone(&shared), queue));

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use tokio::time::timeout;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::OffsetFetchRequest;
 use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
+use tokio::time::timeout;
 
 use super::{ConsumerError, OffsetAndMetadata, Shared};
 use crate::cluster::{AutoCreate, Cluster, CoordinatorKind, Topics};

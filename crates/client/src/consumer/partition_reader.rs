@@ -8,10 +8,10 @@
 
 use std::time::Duration;
 
-use tokio::sync::futures::Notified;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchError;
+use tokio::sync::futures::Notified;
 
 use super::fetched::Fetched;
 use super::settings::Settings;

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
-use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::places::Place;
 use super::state::{Need, State};

@@ -12,9 +12,9 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::Instant;
-use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::state::{Handover, Permission, State, Subscription};
 use super::{RebalanceEvent, Shared};

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::protocol::messages::FetchRequest;
 use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_wire::protocol::messages::fetch_response::FetchableTopicResponse;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
 
 use crate::admin::IsolationLevel;
 use crate::cluster::Cluster;

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
-use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_request::FetchPartition;
 use ottla_wire::protocol::records::Records;
+use tokio::time::Instant;
 
 use super::fetcher::Fetcher;
 use super::position::{NextRecord, Position, UnreadRecord};

@@ -14,13 +14,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchBuilder, CompressionRatio};
 use ottla_wire::protocol::compression::Compression;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use super::ProducerRecord;
 use super::batch::{Batch, BatchResult, Callback, Delivery, Listeners, Outcome};
@@ -614,10 +614,10 @@ fn backing_off(batch: &Batch, leader_epoch: Option<i32>, backoff: &Backoff) -> O
 
 #[cfg(test)]
 mod tests {
-    use tokio::sync::Semaphore;
     use ottla_wire::common::clock::SystemClock;
     use ottla_wire::protocol::messages::MetadataResponse;
     use ottla_wire::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+    use tokio::sync::Semaphore;
 
     use super::*;
 

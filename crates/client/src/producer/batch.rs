@@ -3,11 +3,11 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
-use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchViewMut};
 use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::time::Instant;
 
 use super::sequences::Stamp;
 use crate::error::{ApiError, ClientError};

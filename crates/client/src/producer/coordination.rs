@@ -5,7 +5,10 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use ottla_wire::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
-use ottla_wire::protocol::messages::{AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use ottla_wire::protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
+};
 
 use super::sequences::ProducerIdAndEpoch;
 use super::transactions::{EPOCH_BUMP_VERSION, Job, JobResponse, Offsets, Work};

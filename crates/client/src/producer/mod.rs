@@ -32,9 +32,10 @@ mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -42,22 +43,22 @@ use tokio::time::{Instant, timeout, timeout_at};
 use accumulator::{Accumulator, Appended, Gathering, largest_batch_of};
 use batch::{BatchResult, Callback, Outcome};
 pub use batch::{Delivery, DeliveryListener, FailureListener, RecordMetadata};
-pub use partitioner::{murmur2, partition_for_key};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchError, RecordHeader};
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
+pub use partitioner::{murmur2, partition_for_key};
 
-use sender::{Sender, Sending};
-use transactions::{AnnouncedVersion, Completion, Transactions};
 use super::cluster::{AutoCreate, Cluster};
 use super::config::ClientConfig;
 use super::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
 use super::error::{ApiError, ClientError, TransactionError};
 use super::metadata::TopicMetadata;
 use super::retry::Backoff;
+use sender::{Sender, Sending};
+use transactions::{AnnouncedVersion, Completion, Transactions};
 
 /// A record to send. The producer copies its bytes into the batch.
 #[derive(Clone, Copy, Debug, Default)]
@@ -86,7 +87,7 @@ struct Shared {
 
 impl Shared {
     fn accumulator(&self) -> MutexGuard<'_, Accumulator> {
-        self.accumulator.lock().unwrap_or_else(PoisonError::into_inner)
+        self.accumulator.lock()
     }
 
     fn memory_is_short(&self) -> bool {
@@ -94,11 +95,11 @@ impl Shared {
     }
 
     fn set_last_error(&self, error: ClientError) {
-        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+        *self.last_error.lock() = Some(error);
     }
 
     fn last_error(&self) -> Option<ClientError> {
-        self.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last_error.lock().clone()
     }
 }
 
@@ -485,7 +486,7 @@ impl Producer {
     pub async fn close(&self, limit: Duration) -> bool {
         self.shared.accumulator().closed = true;
         self.shared.wake.notify_one();
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let task = self.task.lock().take();
         let mut closing = Closing { producer: self, task };
         let Some(task) = &mut closing.task else { return true };
         let in_time = timeout(limit, &mut *task).await.is_ok();
@@ -524,7 +525,7 @@ impl Producer {
 
 impl Drop for Producer {
     fn drop(&mut self) {
-        if let Some(task) = self.task.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(task) = self.task.lock().take() {
             task.abort();
             self.give_up();
         }
@@ -541,7 +542,7 @@ struct Closing<'a> {
 impl Drop for Closing<'_> {
     fn drop(&mut self) {
         if let Some(task) = self.task.take() {
-            *self.producer.task.lock().unwrap_or_else(PoisonError::into_inner) = Some(task);
+            *self.producer.task.lock() = Some(task);
         }
     }
 }

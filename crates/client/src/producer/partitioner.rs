@@ -151,9 +151,9 @@ impl Load {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::Instant;
     use ottla_wire::common::uuid::Uuid;
     use ottla_wire::protocol::error_code::ErrorCode;
+    use tokio::time::Instant;
 
     use super::*;
     use crate::metadata::PartitionMetadata;

@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::BatchError;
 use ottla_wire::protocol::messages::share_fetch_response::AcquiredRecords;
 
@@ -39,7 +40,7 @@ pub(super) enum Item {
 
 impl Acquired {
     pub(super) fn new(origin: Origin, fetched: Fetched, mut acquired: Vec<AcquiredRecords>) -> Acquired {
-        acquired.sort_by_key(|it| it.first_offset);
+        acquired.shared_sort_by_key(|it| it.first_offset);
         let mut ranges = VecDeque::new();
         let mut end = 0;
         for it in acquired {

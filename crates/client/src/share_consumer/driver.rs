@@ -11,13 +11,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
-use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::share_fetch_response::{LeaderIdAndEpoch, PartitionData};
 use ottla_wire::protocol::messages::{MetadataResponse, ShareAcknowledgeResponse, ShareFetchResponse};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::acknowledgements::Acknowledgements;
 use super::acquired::Acquired;
@@ -135,7 +136,7 @@ impl Driver {
             let turn = others.min().or_else(|| readable.keys().next().copied());
             readable.retain(|node, _| Some(*node) == turn && self.busy.is_empty());
         }
-        let nodes: BTreeSet<i32> = readable.keys().chain(state.outgoing.keys()).copied().collect();
+        let nodes: BTreeSet<i32> = readable.keys().chain(state.outgoing.keys()).copied().collect_set();
         for node in nodes.into_iter().filter(|node| !self.busy.contains(node)).collect::<Vec<_>>() {
             if let Some((_, at)) = self.failures.get(&node).filter(|(_, at)| *at > now) {
                 next = next.min(*at);

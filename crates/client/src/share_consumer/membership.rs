@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use tokio::time::Instant;
 
 use super::state::Assignment;
 use super::{Phase, Shared};

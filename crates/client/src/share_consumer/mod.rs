@@ -23,9 +23,10 @@ mod settings;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -96,13 +97,13 @@ struct Shared {
     /// Wakes the membership task: the subscription changed or a poll began.
     group_wake: Notify,
     phase: watch::Sender<Phase>,
-    callback: Mutex<Option<AcknowledgementCommitCallback>>,
+    /// Poisoned once the callback has panicked, so that it is not called again.
+    callback: std::sync::Mutex<Option<AcknowledgementCommitCallback>>,
 }
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing panics while the lock is held, so it is never poisoned with a broken state.
-        self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Stores an error for the next poll to return. An error that repeats before the next poll is
@@ -191,7 +192,7 @@ impl ShareConsumer {
             wake: Notify::new(),
             group_wake: Notify::new(),
             phase: watch::Sender::new(Phase::Open),
-            callback: Mutex::default(),
+            callback: std::sync::Mutex::default(),
         });
         let tasks = [tokio::spawn(driver::run(Arc::clone(&shared))), tokio::spawn(membership::run(Arc::clone(&shared)))];
         ShareConsumer { shared, tasks: tokio::sync::Mutex::new(Some(tasks)) }

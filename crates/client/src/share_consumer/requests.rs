@@ -6,9 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::by_topic;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-use ottla_wire::protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse, share_acknowledge_request, share_fetch_request};
+use ottla_wire::protocol::messages::{
+    ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse, share_acknowledge_request,
+    share_fetch_request,
+};
 
 use super::acknowledgements::Acknowledgements;
 use super::session::Session;
@@ -28,7 +32,7 @@ pub(super) fn fetch(shared: &Shared, session: &mut Session, partitions: BTreeSet
     let settings = &shared.settings;
     let share_session_epoch = session.epoch();
     let changes = session.read(partitions);
-    let named: BTreeSet<&TopicIdPartition> = changes.added.iter().chain(sent.keys()).collect();
+    let named: BTreeSet<&TopicIdPartition> = changes.added.iter().chain(sent.keys()).collect_set();
     let topics = by_topic(named.into_iter().map(|it| {
         let batches = sent.get(it).map(Acknowledgements::batches).unwrap_or_default();
         let acknowledgement_batches = batches.into_iter().map(|batch| share_fetch_request::AcknowledgementBatch {

@@ -75,8 +75,8 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::common::topic_partition::TopicPartition;
     use super::*;
+    use ottla_wire::common::topic_partition::TopicPartition;
 
     fn partition(number: i32, id: u128) -> TopicIdPartition {
         TopicIdPartition { topic_partition: TopicPartition::new("t", number), topic_id: Uuid::from_u128(id) }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
-use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::acknowledgements::Acknowledgements;
 use super::acquired::{Acquired, Item};

@@ -3,6 +3,7 @@
 //! Invariant: it sends only `GET`, because a validation would make the cluster connect to the
 //! connector's system.
 
+use ottla_wire::internal::SharedSort;
 use hyper::Method;
 use ottla_cli::args::listed;
 use ottla_cli::exit::{Exit, Failure};
@@ -99,7 +100,7 @@ async fn connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Propert
         return Err(Failure::new(format!("{} has no list of connectors", client.url)).advise("name a worker of Kafka Connect").into());
     }
     let mut names: Vec<String> = items(&listed).iter().map(|name| text(name).to_owned()).collect();
-    names.sort();
+    names.shared_sort();
     let (expanded, mut configs) = (client.get("/connectors?expand=info").await?, Vec::new());
     for name in &names {
         let info = match expanded.get(name) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use ottla_wire::internal::SharedSort;
 use ottla_cli::args::{Options, listed};
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{self, Cut, Format, MISSING, Table, TableCell, Tone, or_missing, print_json};
@@ -91,7 +92,7 @@ async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connecto
     if names.is_empty() {
         // The expanded list lacks a connector that has no status.
         names = items(&client.get("/connectors").await?).iter().map(|name| text(name).to_owned()).collect();
-        names.sort();
+        names.shared_sort();
         expanded = client.get("/connectors?expand=info&expand=status").await?;
     }
     let all_progress = client.get("/progress").await.unwrap_or_default();

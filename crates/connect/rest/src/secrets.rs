@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use ottla_wire::internal::SharedSort;
+
 /// What stands for a secret.
 pub const HIDDEN: &str = "[hidden]";
 
@@ -112,7 +114,7 @@ pub fn logins(text: &str) -> Vec<Range<usize>> {
         found.extend(ranges.map(|range| start + range.start..start + range.end));
     }
     found.retain(|range| !range.is_empty() && !is_reference(&text[range.clone()]));
-    found.sort_by_key(|range| range.start);
+    found.shared_sort_by_key(|range| range.start);
     found.dedup_by(|next, last| {
         let overlaps = next.start <= last.end;
         if overlaps {

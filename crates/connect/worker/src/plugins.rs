@@ -4,6 +4,7 @@
 
 use std::panic::AssertUnwindSafe;
 
+use ottla_wire::internal::SharedSort;
 use futures_util::FutureExt;
 use ottla_connect_api::internal::{Factory, PluginFacts};
 use ottla_connect_api::{ConnectError, Plugin, Properties, Result};
@@ -88,7 +89,7 @@ impl Plugins {
     pub(crate) fn new(mut plugins: Vec<Plugin>) -> Plugins {
         plugins.extend(ottla_connect_converters::plugins());
         plugins.extend(ottla_connect_transforms::plugins());
-        plugins.sort_by_key(|plugin| (PluginType::of(plugin.facts()), plugin.facts().class));
+        plugins.shared_sort_by_key(|plugin| (PluginType::of(plugin.facts()), plugin.facts().class));
         Plugins(plugins)
     }
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ottla_object_storage::{AwsLogin, Bucket, Connection, Error, ErrorKind, S3Options};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Context, Result};
 use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::keys::{Checked, flag, lacking, number, problem, text};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::{tls_keys, url};
+use ottla_object_storage::{AwsLogin, Bucket, Connection, Error, ErrorKind, S3Options};
 use ottla_security::internal::http_client::Way;
 
 use crate::objects::{self, Content, Store, blocking};

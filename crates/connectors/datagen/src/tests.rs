@@ -1,8 +1,9 @@
 //! Runs tasks without a worker.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use ottla_connect_api::{Config, Connector, Context, Offsets, Record, SourceConnector, Value};
+use ottla_wire::internal::sync::Mutex;
 
 use crate::Datagen;
 use crate::config::config_def;
@@ -49,10 +50,10 @@ async fn a_schema_comes_from_a_file_and_idle_keys_get_a_warning() {
     let config = config(&[("schema.filename", file.path().to_str().unwrap()), ("maxInterval", "10")]);
     let warnings = Arc::new(Mutex::new(String::new()));
     let told = Arc::clone(&warnings);
-    let context = Context::new("c", Some(0), move |warning| told.lock().unwrap().push_str(warning));
+    let context = Context::new("c", Some(0), move |warning| told.lock().push_str(warning));
     let batch = Datagen.start_task(&config, context, Offsets::default()).await.unwrap().poll().await.unwrap();
     assert_eq!((&batch.records[0].key.value, batch.records[0].value.value.get("day")), (&Value::Null, Some(&Value::Date(3))));
-    assert_eq!(*warnings.lock().unwrap(), "maxInterval has no effect, as in Confluent's connector; set max.interval.");
+    assert_eq!(*warnings.lock(), "maxInterval has no effect, as in Confluent's connector; set max.interval.");
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use ottla_connect_api::{ConnectError, Context, ErrorKind, Origin, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+use ottla_wire::internal::SharedSort;
 use tokio::time::Instant;
 
 use crate::bad_records::{OnBadRecord, Stops};
@@ -141,7 +142,7 @@ impl SinkTask for BatchTask {
             self.interrupted = Some(progress);
             return Err(error);
         }
-        progress.rejections.sort_by_key(|rejection| rejection.index);
+        progress.rejections.shared_sort_by_key(|rejection| rejection.index);
         Ok(progress.rejections)
     }
 
@@ -162,9 +163,10 @@ impl SinkTask for BatchTask {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
 
     use ottla_connect_api::{Data, Record};
+    use ottla_wire::internal::sync::Mutex;
 
     use super::*;
 
@@ -191,7 +193,7 @@ mod tests {
             if text.contains('x') {
                 return Err(ConnectError::data("bad"));
             }
-            self.accepted.lock().unwrap().push(text);
+            self.accepted.lock().push(text);
             Ok(())
         }
     }
@@ -218,7 +220,7 @@ mod tests {
         loop {
             calls += 1;
             if let Ok(rejections) = task.put(&records).await {
-                return (accepted.lock().unwrap().join(" "), rejections.iter().map(|it| it.index).collect(), calls);
+                return (accepted.lock().join(" "), rejections.iter().map(|it| it.index).collect(), calls);
             }
         }
     }

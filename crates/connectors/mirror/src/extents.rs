@@ -6,6 +6,7 @@ use std::ops::Range;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::{Admin, ClientError, ErrorCode};
 use ottla_connect_api::TopicPartition;
+use ottla_wire::internal::Collect;
 
 pub(crate) type Extents = BTreeMap<TopicPartition, Result<Range<i64>, ClientError>>;
 
@@ -26,7 +27,7 @@ pub(crate) async fn extents(admin: &Admin, mut partitions: BTreeSet<TopicPartiti
         }
         _ => false,
     });
-    let all = |spec: OffsetSpec| partitions.iter().map(|partition| (partition.clone(), spec)).collect::<BTreeMap<_, _>>();
+    let all = |spec: OffsetSpec| partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
     let starts = admin.list_offsets(&all(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await;
     let mut ends = admin.list_offsets(&all(OffsetSpec::Latest), IsolationLevel::ReadUncommitted).await;
     for (partition, start) in starts {

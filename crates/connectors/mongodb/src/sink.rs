@@ -7,6 +7,7 @@ use ottla_connect_api::{
     Config, ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Connector, Context, ErrorKind, Properties, Rejection, Result,
     SinkConnector, SinkRecord, SinkTask, async_trait,
 };
+use ottla_wire::internal::SharedSort;
 
 use crate::connection::{self, Connection, fixed};
 use crate::writes::{Command, DELETES, ID_STRATEGY, KEY_FIELDS, OVERWRITES, Strategy, VALUE_FIELDS, WRITE_STRATEGY};
@@ -168,7 +169,7 @@ impl SinkTask for Task {
                 rest = &rest[done..];
             }
         }
-        rejections.sort_by_key(|rejection| rejection.index);
+        rejections.shared_sort_by_key(|rejection| rejection.index);
         Ok(rejections)
     }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use mongodb::bson::Document;
 use ottla_connect_api::{ConnectError, Context, JsonMap, Record, Result, SourceBatch, SourceTask, Written, async_trait};
+use ottla_wire::internal::SharedSort;
 
 use crate::copy::{Copied, Copy};
 use crate::losses::Losses;
@@ -136,7 +137,7 @@ impl<F: Format> Task<F> {
                 wanted.push(namespace);
             }
         }
-        wanted.sort_by(|left, right| (&left.collection, &left.database).cmp(&(&right.collection, &right.database)));
+        wanted.shared_sort_by(|left, right| (&left.collection, &left.database).cmp(&(&right.collection, &right.database)));
         self.format.warn_of_copy(&wanted);
         self.begin_copy(wanted).await
     }

@@ -21,6 +21,7 @@ use ottla_connect_api::{ConnectError, ErrorKind, Rejection, Result, SchemaRef, S
 use ottla_connector_kit::bad_records::skipped_tombstone;
 use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;
+use ottla_wire::internal::SharedSort;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
@@ -306,7 +307,7 @@ impl SinkTask for SearchTask {
         } else if records.is_empty() || self.wait.is_none_or(|(since, bytes)| since.elapsed() > MAX_WAIT || is_full(bytes)) {
             self.settle().await?;
         }
-        rejections.sort_by_key(|rejection| rejection.index);
+        rejections.shared_sort_by_key(|rejection| rejection.index);
         Ok(rejections)
     }
 

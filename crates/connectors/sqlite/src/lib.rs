@@ -6,12 +6,13 @@
 mod catalog;
 
 use std::os::unix::fs::MetadataExt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, Login, Row, Session, Statement, Table, TableEntry, TableId};
+use ottla_wire::internal::sync::Mutex;
 use percent_encoding::percent_decode_str;
 use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, ErrorCode, InterruptHandle, OpenFlags};
@@ -108,7 +109,7 @@ struct SqliteSession {
 impl SqliteSession {
     async fn call<T: Send + 'static>(&mut self, work: impl FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static) -> Result<T> {
         let connection = self.connection.clone();
-        let result = spawn_blocking(move || work(&connection.lock().unwrap_or_else(PoisonError::into_inner))).await;
+        let result = spawn_blocking(move || work(&connection.lock())).await;
         result.map_err(ConnectError::failed)?.map_err(failure)
     }
 }
@@ -150,7 +151,7 @@ impl Session for SqliteSession {
         let (connection, sql) = (self.connection.clone(), sql.to_owned());
         let ((columns_sender, columns), (sender, mut chunks)) = (oneshot::channel(), mpsc::channel(1));
         spawn_blocking(move || {
-            let end = read(&connection.lock().unwrap_or_else(PoisonError::into_inner), &sql, columns_sender, &sender);
+            let end = read(&connection.lock(), &sql, columns_sender, &sender);
             let _ = sender.blocking_send(end.map(|()| Vec::new()).map_err(failure));
         });
         let Ok(columns) = columns.await else { return Err(chunks.recv().await.and_then(Result::err).unwrap_or_else(ended)) };

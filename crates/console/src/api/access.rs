@@ -12,6 +12,7 @@ use ottla_security::internal::why_network_is_inert;
 use ottla_security::principal::Principal;
 use ottla_tools::internal::{acl_arguments, acl_is_about_topic, explain_access};
 use ottla_wire::common::scram::Mechanism;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use serde_json::{Value, json};
 
@@ -70,7 +71,7 @@ async fn existing(call: &Call) -> Result<Vec<AclBinding>> {
 
 pub(crate) async fn acls(call: &Call) -> Result<Value> {
     let (mut acls, topic) = (existing(call).await?, call.maybe_name("topic")?);
-    acls.sort_by(|one, other| cells(one).cmp(&cells(other)));
+    acls.shared_sort_by(|one, other| cells(one).cmp(&cells(other)));
     // The search looks at both the principal and the resource.
     let meant = acls.iter().filter(|acl| topic.is_none_or(|topic| acl_is_about_topic(acl, topic)));
     let meant: Vec<(String, AclBinding)> =

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ottla_cli::secret_text::{HIDDEN, is_secret, shown_value};
 use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource};
 use ottla_tools::internal::{config_loss, resolve_unit};
+use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::dependents;
@@ -32,7 +33,7 @@ fn resource(call: &Call) -> Result<(ConfigResource, &'static str, ConfigSource)>
 
 async fn describe(call: &Call, resource: &ConfigResource) -> Result<Vec<ConfigEntry>> {
     let mut entries = only(call.admin().await?.describe_configs(std::slice::from_ref(resource), None, true, true).await)?;
-    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    entries.shared_sort_by(|one, other| one.name.cmp(&other.name));
     Ok(entries)
 }
 

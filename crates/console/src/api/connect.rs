@@ -14,6 +14,7 @@ use ottla_connect_cli::internal::{
     ledger_of, says_where, snapshots_of, state_of, without_logins,
 };
 use ottla_wire::common::inert::shell_word;
+use ottla_wire::internal::SharedSort;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
@@ -121,7 +122,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
         expanded.get(text_in(name)).filter(|both| both.is_object()).cloned().unwrap_or_else(|| json!({"info": {"name": name}}))
     };
     let mut all: Vec<Value> = items_in(&names).iter().map(both).collect();
-    all.sort_by(|one, other| text_in(&one["info"]["name"]).cmp(text_in(&other["info"]["name"])));
+    all.shared_sort_by(|one, other| text_in(&one["info"]["name"]).cmp(text_in(&other["info"]["name"])));
     for both in &mut all {
         both["lag"] = sink_group(&both["info"], snapshot.as_deref()).and_then(Group::lag).into();
     }
@@ -178,7 +179,7 @@ pub(crate) async fn one(call: &Call) -> Result<Value> {
     let (info, status, topics, offsets) = (info?, status.unwrap_or_default(), topics.unwrap_or_default(), offsets.unwrap_or_default());
     let secrets = Secrets::of(rest, &info["config"]).await;
     let mut config: Vec<(&String, &Value)> = info["config"].as_object().into_iter().flatten().collect();
-    config.sort_by_key(|(name, _)| *name);
+    config.shared_sort_by_key(|(name, _)| *name);
     let config = config.into_iter().map(|(name, value)| {
         let shown = secrets.shown(name, text_in(value));
         json!({"name": name, "isSecret": shown.is_none(), "value": shown})

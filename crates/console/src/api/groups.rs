@@ -1,6 +1,6 @@
 //! The list of groups, one group with its lag, and resets of its offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::TopicPartition;
@@ -8,6 +8,7 @@ use ottla_client::admin::{GroupState, GroupType, IsolationLevel, ListGroupsFilte
 use ottla_tools::internal::group_status::{GroupStatus, Lookups, PartitionStatus};
 use ottla_tools::internal::{Reset, ResetTo, plan_reset};
 use ottla_wire::common::topic_partition::by_topic;
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use crate::call::Call;
@@ -125,7 +126,7 @@ pub(crate) async fn reset(call: &Call) -> Result<Plan<'_>> {
             if numbers.is_empty() {
                 numbers.extend(call.topic(topic).await?.partitions.iter().map(|it| it.partition));
             }
-            (Some(numbers.into_iter().map(|partition| TopicPartition::new(topic, partition)).collect::<BTreeSet<_>>()), scope)
+            (Some(numbers.into_iter().map(|partition| TopicPartition::new(topic, partition)).collect_set()), scope)
         }
     };
     let Reset { old, new: planned, notices } = plan_reset(admin, name, kind, named, to).await?;

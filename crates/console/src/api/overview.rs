@@ -1,10 +1,10 @@
 //! What is wrong with the cluster, in sentences with links, and the search for any name.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_connect_cli::internal::{ledger_of, state_of};
 use ottla_tools::internal::group_status::Status;
+use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -108,7 +108,7 @@ fn groups_check(snapshot: &Snapshot) -> Value {
     add_warning(&mut check, finding("warning", "group", &names(|group| group.status() == Status::Stopped), words));
     let blocked = names(|group| group.is_blocked_for_long());
     let transactions = blocked.iter().take(3).filter_map(|name| snapshot.group(name)?.blocking_transaction());
-    let advice = format!("Check the producer of {}.", Vec::from_iter(transactions.collect::<BTreeSet<_>>()).join("; and of "));
+    let advice = format!("Check the producer of {}.", Vec::from_iter(transactions.collect_set()).join("; and of "));
     let blocked = finding("warning", "group", &blocked, ["blocked by an open transaction", &advice]).map(|mut finding| {
         finding["links"] = [link("transactions", "")].into_iter().chain(items_in(&finding["links"]).iter().cloned()).collect();
         finding
@@ -180,9 +180,9 @@ pub(crate) async fn overview(call: &Call) -> Result<Value> {
     let status = STATUSES.into_iter().rfind(|status| checks.iter().any(|check| check["status"] == *status));
     let mut topics: Vec<&Topic> = snapshot.topics.iter().filter(|topic| !topic.is_internal()).collect();
     let (count, partitions) = (topics.len(), topics.iter().map(|topic| topic.partitions.len()).sum::<usize>());
-    topics.sort_by_cached_key(|topic| std::cmp::Reverse((topic.rates.last().map(|rate| (rate * 100.0) as i64), topic.records())));
+    topics.shared_sort_by_cached_key(|topic| std::cmp::Reverse((topic.rates.last().map(|rate| (rate * 100.0) as i64), topic.records())));
     let mut groups: Vec<&Group> = snapshot.groups.iter().filter(|group| group.lag() > Some(0)).collect();
-    groups.sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
+    groups.shared_sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
     let mut answer = view.dated(json!({
         "status": status, "clusterId": snapshot.cluster_id, "checks": checks, "brokers": snapshot.brokers.len(), "topics": count,
         "partitions": partitions, "groups": own_groups(snapshot), "bytes": snapshot.disks.values().flatten().map(|disk| disk.bytes).reduce(i64::saturating_add),
@@ -219,6 +219,6 @@ pub(crate) async fn find(call: &Call) -> Result<Value> {
         Some(((str::to_lowercase(name).find(&text)? > 0, is_internal(page, name), name.len()), page, name))
     };
     let mut hits: Vec<_> = names.into_iter().filter_map(rank).collect();
-    hits.sort_by_key(|(rank, ..)| *rank);
+    hits.shared_sort_by_key(|(rank, ..)| *rank);
     Ok(json!({"hits": hits.into_iter().take(MAX_HITS).map(|(_, page, name)| link(page, name)).collect::<Value>()}))
 }

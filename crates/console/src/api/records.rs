@@ -7,6 +7,7 @@ use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::{ConsumerRecord, TopicPartition};
+use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::call::{Call, Download, Events};
@@ -256,7 +257,7 @@ pub(crate) async fn export(call: &Call) -> Result<Download> {
     let is_too_large = bytes > MAX_EXPORTED_BYTES && rows.len() > 1;
     rows.truncate(rows.len() - usize::from(is_too_large));
     // An import must write the records of a key in their order.
-    rows.sort_by_key(|row| (row.partition, row.offset));
+    rows.shared_sort_by_key(|row| (row.partition, row.offset));
     crate::records::order::in_order_of_time(&mut rows, |row| (Some(row.partition), Some(row.time)));
     let content = [heading].into_iter().chain(rows.iter().map(|row| row.text.as_str())).collect::<String>().into_bytes();
     let undecoded = rows.iter().filter(|row| judge.undecoded.contains(&(row.partition, row.offset))).count();

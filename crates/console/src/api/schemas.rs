@@ -6,6 +6,7 @@ use ottla_schema::compatibility::Level;
 use ottla_serdes::internal::{LocalSchema, Publication, Reference, Version};
 use ottla_tools::internal::{SchemaVerdict, assess_schema, level_of_subject, schema_deletion, schema_diff};
 use ottla_wire::common::inert::shell_word;
+use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::call::Call;
@@ -19,7 +20,7 @@ const AT_ONCE: usize = 8;
 pub(crate) async fn list(call: &Call) -> Result<Value> {
     let registry = call.clients().registry()?;
     let mut names = registry.subjects(None, false).await?;
-    names.sort();
+    names.shared_sort();
     let page = list::page(call, names.iter().collect(), |name, field| (field == "name").then_some(Key::Text(name)))?;
     let mut rows = Vec::new();
     for some in page.rows.chunks(AT_ONCE) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_client::TopicPartition;
 use ottla_client::admin::{NewPartitions, NewTopic};
+use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use super::kept::{self, Touch};
@@ -77,7 +78,7 @@ pub(crate) async fn producers(call: &Call) -> Result<Value> {
     for (partition, states) in call.admin().await?.describe_producers(&led.collect::<Vec<_>>()).await {
         producers.extend(states?.into_iter().map(|state| (partition.partition, state)));
     }
-    producers.sort_by_key(|(_, state)| std::cmp::Reverse(state.last_timestamp));
+    producers.shared_sort_by_key(|(_, state)| std::cmp::Reverse(state.last_timestamp));
     let rows = producers.iter().take(MAX_PRODUCERS).map(|(partition, it)| {
         json!({
             "partition": partition, "producerId": long(it.producer_id), "epoch": it.producer_epoch, "lastSequence": it.last_sequence,
@@ -92,7 +93,7 @@ pub(crate) async fn create(call: &Call) -> Result<Plan<'_>> {
     let replicas =
         call.maybe_int("replicas")?.map(i16::try_from).transpose().map_err(|_| wrong("replicas", "at most the number of brokers"))?;
     let configs: BTreeMap<String, String> =
-        configs::values(call, "configs")?.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+        configs::values(call, "configs")?.into_iter().filter_map(|(key, value)| Some((key, value?))).collect_map();
     let mut flags = String::new();
     flags.extend(partitions.map(|count| flag("partitions", count)));
     flags.extend(replicas.map(|count| flag("replication-factor", count)));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ottla_client::admin::{AbortTransactionSpec, IsolationLevel, ListTransactionsFilter, OffsetSpec, ProducerState, TransactionState};
 use ottla_client::{Admin, TopicPartition};
 use ottla_tools::internal::{HANGS_AFTER_MS, uncoordinated};
+use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::call::Call;
@@ -44,7 +45,7 @@ async fn in_partitions(
             }
         }
     }
-    held.sort();
+    held.shared_sort();
     held.dedup();
     let mut open = Vec::new();
     for (partition, states) in admin.describe_producers(&held).await {
@@ -96,7 +97,7 @@ pub(crate) async fn list(call: &Call) -> Result<Value> {
             "isHanging": age > HANGS_AFTER_MS, "partitions": [held(open)],
         }));
     }
-    rows.sort_by_key(|row| std::cmp::Reverse(row["ageMs"].as_i64()));
+    rows.shared_sort_by_key(|row| std::cmp::Reverse(row["ageMs"].as_i64()));
     rows.truncate(MAX_ROWS);
     Ok(json!({"rows": rows, "gaps": gaps.iter().map(Problem::to_json).collect::<Value>()}))
 }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use ottla_record_tools::record_json::RecordRead;
+use ottla_wire::internal::SharedSort;
 
 /// Merges the records of several partitions by their times, and keeps the order within each. Otherwise
 /// the older value of a key that lies in two could be written last. `place` returns the partition
@@ -17,7 +18,7 @@ pub(crate) fn in_order_of_time<T>(records: &mut Vec<T>, place: impl Fn(&T) -> (O
         (*latest.entry(partition).and_modify(|latest| *latest = time.max(*latest)).or_insert(time), record)
     };
     let mut timed: Vec<_> = records.drain(..).map(timed).collect();
-    timed.sort_by_key(|(time, _)| *time);
+    timed.shared_sort_by_key(|(time, _)| *time);
     records.extend(timed.into_iter().map(|(_, record)| record));
 }
 

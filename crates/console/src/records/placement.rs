@@ -12,6 +12,7 @@ use ottla_client::ConsumerRecord;
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::producer::partition_for_key;
 use ottla_record_tools::record_json::RecordRead;
+use ottla_wire::internal::{Collect, SharedSort};
 use tokio::time::timeout;
 
 use super::fetch::{self, Fate};
@@ -103,7 +104,7 @@ impl Survey {
     /// Returns the partitions that have a value of a key, the one with the newest last.
     fn places(&self, key: &[u8]) -> Vec<i32> {
         let mut places: Vec<_> = self.found.get(key).into_iter().flatten().filter(|(_, it)| it.has_value).collect();
-        places.sort_by_key(|(_, it)| it.time);
+        places.shared_sort_by_key(|(_, it)| it.time);
         places.into_iter().map(|(partition, _)| *partition).collect()
     }
 }
@@ -124,7 +125,7 @@ struct Tally<'a>(HashSet<&'a [u8]>, Vec<i32>);
 impl<'a> Tally<'a> {
     fn add(&mut self, key: &'a [u8], places: &[i32]) {
         self.0.insert(key);
-        self.1 = places.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
+        self.1 = places.iter().copied().collect_set().into_iter().collect();
     }
 }
 

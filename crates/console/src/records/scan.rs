@@ -14,6 +14,7 @@ use bytes::Bytes;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::{Admin, ClientError, ConsumerRecord, ErrorCode, TopicPartition};
+use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
@@ -253,7 +254,7 @@ impl<'a> Scan<'a> {
     /// Fetches once for the partitions that have no rows, with those first that were read least.
     pub(crate) async fn read(&mut self, judge: &mut Judge, mut observer: Option<Observer<'_>>) -> Result<()> {
         let mut hungry: Vec<(&i32, &Lane)> = self.lanes.iter().filter(|(_, lane)| lane.is_hungry()).collect();
-        hungry.sort_by_key(|(_, lane)| lane.readings);
+        hungry.shared_sort_by_key(|(_, lane)| lane.readings);
         let (mut wanted, mut asked) = (Vec::new(), 0);
         for (&partition, lane) in hungry {
             let (offset, max_bytes) = (lane.next_offset(self.is_backward), lane.chunk_bytes + lane.chunk_bytes / 4 + lane.batch_bytes);

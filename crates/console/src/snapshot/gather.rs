@@ -9,6 +9,7 @@ use ottla_client::internal::lag::LogOffsets;
 use ottla_client::{Admin, ErrorCode, TopicPartition};
 use ottla_tools::internal::group_status::{self, GroupStatus, Lookups, load};
 use ottla_tools::internal::keeper::Keeper;
+use ottla_wire::internal::SharedSort;
 
 use super::denials::Denials;
 use super::model::{self, Disk, Group, Partition, Series, Snapshot, Topic, sum};
@@ -29,7 +30,7 @@ const LOOKUP_BYTES: usize = 16 << 20;
 pub(super) async fn names(admin: &Admin) -> Result<Snapshot> {
     let began = Instant::now();
     let mut listings = admin.list_topics().await?;
-    listings.sort_by(|one, other| one.name.cmp(&other.name));
+    listings.shared_sort_by(|one, other| one.name.cmp(&other.name));
     let metadata = admin.cluster().metadata();
     let exists = |name: &str| metadata.topic(name).is_some();
     let topics = listings.iter().filter_map(|listing| metadata.topic(&listing.name)).map(|metadata| Topic {

@@ -1,10 +1,11 @@
 //! Renews one principal's snapshot while somebody looks at it, and its findings of `ottla health`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use ottla_client::ClientKind;
+use ottla_wire::internal::sync::Mutex;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
@@ -13,7 +14,7 @@ use super::gather;
 use super::model::Snapshot;
 use crate::clients::Clients;
 use crate::problem::{Cause, Problem, Result};
-use crate::work::{Work, lock};
+use crate::work::Work;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The pause is at least this many times as long as a renewal, so large clusters are asked less often.
@@ -102,7 +103,7 @@ impl Sampler {
     /// Returns the newest snapshot. Only a visit that starts the renewals waits for the cluster.
     pub(crate) async fn view(self: &Arc<Self>) -> Result<View> {
         let mut states = self.state.subscribe();
-        if lock(&self.visits).visit(Instant::now()) {
+        if self.visits.lock().visit(Instant::now()) {
             let (sampler, wake) = (Arc::downgrade(self), Arc::clone(&self.wake));
             self.work.start(Box::new(move || Box::pin(keep_renewing(sampler, wake))));
             self.wait_for_renewal(Instant::now() - SPREADING, PATIENCE).await;
@@ -126,7 +127,7 @@ impl Sampler {
 
     /// Lets the next list show a change that the user has just made.
     pub(crate) async fn notice_change(&self) {
-        if lock(&self.visits).is_running {
+        if self.visits.lock().is_running {
             sleep(SPREADING).await;
             self.has_changed.store(true, Ordering::Relaxed);
             self.health.send_modify(|health| health.iter_mut().for_each(|(_, until)| *until = Instant::now()));
@@ -187,7 +188,7 @@ fn pause_after(began: Instant) -> Duration {
 
 /// Ends an hour after the last visit, or when the principal's last session has ended.
 async fn keep_renewing(sampler: Weak<Sampler>, wake: Arc<Notify>) {
-    while let Some(sampler) = sampler.upgrade().filter(|sampler| lock(&sampler.visits).goes_on(Instant::now())) {
+    while let Some(sampler) = sampler.upgrade().filter(|sampler| sampler.visits.lock().goes_on(Instant::now())) {
         let began = Instant::now();
         let pause = match sampler.renew().await {
             Ok(()) => pause_after(began),

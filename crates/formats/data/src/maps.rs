@@ -1,5 +1,6 @@
 //! Gives the entries of a map the unique keys and the order that Java's maps give them. Users see
 //! that order in every file and document that a sink writes from JSON without a schema.
+#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};

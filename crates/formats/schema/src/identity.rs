@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use md5::{Digest, Md5};
+use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use crate::fields::{Fields, object};
@@ -65,7 +66,7 @@ impl fmt::Display for Guid {
 /// Java sorts by UTF-16 units, which puts an emoji before U+E000.
 fn in_java_order<'a>(texts: impl Iterator<Item = &'a String>) -> Vec<&'a String> {
     let mut texts: Vec<_> = texts.collect();
-    texts.sort_by(|a, b| ottla_java::string::compare_text(a, b));
+    texts.shared_sort_by(|a, b| ottla_java::string::compare_text(a, b));
     texts
 }
 
@@ -184,7 +185,7 @@ impl RuleSet {
     /// Returns the rules of both. A rule of `newer` replaces the one of its name, and comes last.
     pub fn merge(mut self, newer: RuleSet) -> RuleSet {
         for (rules, added) in self.phases.iter_mut().zip(newer.phases) {
-            let replaced: BTreeSet<&str> = added.iter().map(|rule| rule.name.as_str()).collect();
+            let replaced: BTreeSet<&str> = added.iter().map(|rule| rule.name.as_str()).collect_set();
             rules.retain(|rule| !replaced.contains(rule.name.as_str()));
             rules.extend(added);
         }

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -61,10 +60,6 @@ impl<K: Clone + Eq + Hash, V> Cache<K, V> {
     pub(crate) fn remove(&mut self, key: &K) {
         self.weight -= self.entries.remove(key).map_or(0, |entry| entry.weight);
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

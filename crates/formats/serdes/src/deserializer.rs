@@ -1,16 +1,16 @@
 //! Turns keys or values that name their schema into a program's values.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use ottla_schema::avro::{Resolver, Surplus};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{Codec, CodecOptions, SchemaType, limits};
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::RecordHeader;
 use serde::de::DeserializeOwned;
 
 use crate::avro::{self, OwnSchema};
-use crate::cache::lock;
 use crate::client::RegistryClient;
 use crate::entities::ResolvedSchema;
 use crate::error::{Boxed, Result, SerdesError, invalid_record, invalid_schema};
@@ -127,7 +127,7 @@ impl Core {
     }
 
     fn cached(&self, topic: &str, id: SchemaId) -> Option<Result<Arc<Writer>>> {
-        lock(&self.writers).get(topic, id).map(|writer| writer.cloned())
+        self.writers.lock().get(topic, id).map(|writer| writer.cloned())
     }
 
     fn fetch<'a>(&'a self, topic: &'a str, id: SchemaId) -> Boxed<'a, Result<Arc<Writer>>> {
@@ -136,7 +136,7 @@ impl Core {
                 let writer = self.writer(&schema).map_err(|error| error.about(format_args!("schema {id}")))?;
                 Ok((Arc::new(writer), schema.size()))
             });
-            lock(&self.writers).put(topic, id, writer.clone());
+            self.writers.lock().put(topic, id, writer.clone());
             writer.map(|(writer, _)| writer)
         })
     }

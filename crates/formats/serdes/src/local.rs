@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_schema::json::links::absolute_path;
 use ottla_schema::names::{in_context_of, without_context};
 use ottla_schema::{Dependency, Schema, SchemaType, Strictness, limits};
+use ottla_wire::internal::SharedSort;
 
 use crate::entities::{Reference, References, RegisteredSchema, SchemaText, Version};
 use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_schema};
@@ -199,7 +200,7 @@ impl<'a> Placement<'a> {
         let in_use = self.in_use.as_deref().unwrap_or_default();
         let mut choices: Vec<&String> = in_use.iter().filter(|used| used.name == *name).map(|used| &used.subject).collect();
         // Two files may have one name and one text, and then each keeps its own subject.
-        choices.sort_by_key(|choice| (*choice != subject, *choice));
+        choices.shared_sort_by_key(|choice| (*choice != subject, *choice));
         choices.dedup();
         let unshared = absolute_path(subject).is_none().then(|| format!("{}:{subject}", without_context(self.subject)));
         for choice in [subject, name].into_iter().chain(&unshared) {

@@ -1,10 +1,11 @@
 //! What readers have to tell the user about records that they could read. Each text is told once.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
-use crate::cache::lock;
+use ottla_wire::internal::sync::Mutex;
+
 use crate::error::excerpt;
 
 /// A service passes it on as it is, so users can set a level for this name.
@@ -45,7 +46,7 @@ impl Notices {
         if !self.0.has_new.load(Ordering::Relaxed) {
             return Vec::new();
         }
-        let mut lists = lock(&self.0.lists);
+        let mut lists = self.0.lists.lock();
         self.0.has_new.store(false, Ordering::Relaxed);
         std::mem::take(&mut lists.1)
     }
@@ -59,7 +60,7 @@ impl Notices {
     }
 
     fn add(&self, mut notice: Notice) {
-        let (told, new) = &mut *lock(&self.0.lists);
+        let (told, new) = &mut *self.0.lists.lock();
         let most = if self.0.is_logged { MOST_LOGGED } else { MOST };
         if told.len() > most || !told.insert(notice.text.clone()) {
             return;

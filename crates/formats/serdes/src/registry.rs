@@ -2,17 +2,18 @@
 
 use std::collections::HashSet;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
 use ottla_schema::compatibility::Level;
 use ottla_schema::names::{has_context, in_context_of, is_in_other_context};
 use ottla_schema::{Dependency, limits};
+use ottla_wire::internal::sync::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::cache::{Cache, lock};
+use crate::cache::Cache;
 use crate::config::RegistryConfig;
 use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Verdict, Version, int};
 use crate::error::{Boxed, Result, SerdesError, excerpt};
@@ -310,12 +311,12 @@ impl Registry {
 
     async fn referenced(&self, reference: &Reference) -> Result<SchemaText> {
         let key = (reference.subject.clone(), reference.version);
-        let cached = lock(&self.0.referenced).get(&key).cloned();
+        let cached = self.0.referenced.lock().get(&key).cloned();
         if let Some(schema) = cached {
             return Ok(schema);
         }
         let schema = self.version(&reference.subject, Version::Number(reference.version), true).await?.schema;
-        lock(&self.0.referenced).insert(key, schema.clone(), weight(&schema), Some(KEEP_REFERENCES_FOR));
+        self.0.referenced.lock().insert(key, schema.clone(), weight(&schema), Some(KEEP_REFERENCES_FOR));
         Ok(schema)
     }
 

@@ -1,18 +1,19 @@
 //! Turns a program's values into keys or values that name their schema.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_schema::avro::binary::drop_length;
 use ottla_schema::avro::{Resolver, Surplus};
 use ottla_schema::compatibility::Policy;
 use ottla_schema::{Codec, CodecOptions, SchemaType};
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::RecordHeader;
 use serde::Serialize;
 
 use crate::avro::{self, OwnSchema};
-use crate::cache::{Cache, lock};
+use crate::cache::Cache;
 use crate::client::RegistryClient;
 use crate::entities::Version;
 use crate::error::{Boxed, Result, SerdesError, excerpt, invalid_record, invalid_schema};
@@ -183,7 +184,7 @@ impl Core {
     }
 
     fn cached(&self, topic: &str) -> Option<Result<Arc<Target>>> {
-        lock(&self.targets).get(topic).cloned()
+        self.targets.lock().get(topic).cloned()
     }
 
     fn fetch<'a>(&'a self, topic: &'a str) -> Boxed<'a, Result<Arc<Target>>> {
@@ -191,7 +192,7 @@ impl Core {
             let target = self.target(topic).await.map(Arc::new);
             let lifetime =
                 if target.is_err() { Some(KEEP_FAILURES_FOR) } else { (self.choice == SchemaChoice::Latest).then_some(KEEP_LATEST_FOR) };
-            lock(&self.targets).insert(topic.to_owned(), target.clone(), self.schema.local.text.len(), lifetime);
+            self.targets.lock().insert(topic.to_owned(), target.clone(), self.schema.local.text.len(), lifetime);
             target
         })
     }

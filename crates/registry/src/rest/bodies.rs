@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ottla_schema::fields::object;
 use ottla_schema::names;
 use ottla_schema::tags::Tagged;
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::call::Call;
@@ -30,7 +31,7 @@ pub(super) fn shown(schemas: Schemas<'_>, call: &Call, version: &Version) -> Res
 
 /// Adds to a body the records and fields that have one of the tags in `findTags`, or any for `*`.
 pub(super) fn with_tags(schemas: Schemas<'_>, call: &Call, version: &Version, mut body: Value) -> Result<Value> {
-    let wanted: BTreeSet<&str> = call.texts("findTags").collect();
+    let wanted: BTreeSet<&str> = call.texts("findTags").collect_set();
     if wanted.is_empty() {
         return Ok(body);
     }

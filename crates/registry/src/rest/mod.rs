@@ -12,7 +12,7 @@ mod routes;
 mod tests;
 
 use std::num::NonZero;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -55,7 +55,7 @@ struct Api {
 
 impl Router {
     pub(crate) fn new(backend: Arc<dyn Backend<Store>>) -> Router {
-        let cache = Cache::new(backend.store().read().unwrap_or_else(PoisonError::into_inner).settings().cache_size);
+        let cache = Cache::new(backend.store().read().settings().cache_size);
         // With at least two, one slow schema does not hold up all others.
         let workers = std::thread::available_parallelism().map_or(2, NonZero::get).clamp(2, 8);
         Router(Arc::new(Api { backend, cache, workers: Turns::new(workers, workers), changes: Turns::new(usize::from(u16::MAX), 2) }))

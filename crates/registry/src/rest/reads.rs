@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_schema::fields::{Fields, object};
 use ottla_schema::identity::Guid;
 use ottla_schema::names;
+use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use super::call::Call;
@@ -38,7 +39,7 @@ pub(super) fn subjects(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let subjects = store.subjects(&prefix).filter(|(_, versions)| is_listed(versions.values().rev().all(|version| version.deleted)));
     let mut subjects: Vec<&str> = subjects.map(|(subject, _)| &**subject).collect();
     subjects.retain(|subject| rights::sees(&store, call, subject));
-    subjects.sort();
+    subjects.shared_sort();
     list(call.page(subjects, store.settings().subject_search)?)
 }
 
@@ -76,14 +77,14 @@ pub(super) fn referenced_by(schemas: Schemas<'_>, call: &Call) -> Result<String>
     let (version, with_deleted) = (requested_version(&store, call, true)?, call.flag("deleted"));
     let referrers =
         store.referrers(&version).filter(|referrer| (with_deleted || !referrer.deleted) && rights::sees_version(&store, call, referrer));
-    let ids: BTreeSet<_> = referrers.map(|referrer| (names::context_of(&referrer.subject), referrer.id)).collect();
+    let ids: BTreeSet<_> = referrers.map(|referrer| (names::context_of(&referrer.subject), referrer.id)).collect_set();
     list(call.page(ids, store.settings().schema_search)?.map(|(_, id)| id))
 }
 
 pub(super) fn latest_with_metadata(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let store = schemas.read();
     let (subject, with_deleted) = (call.subject(&store), call.flag("deleted"));
-    let wanted: BTreeMap<_, _> = call.texts("key").zip(call.texts("value")).collect();
+    let wanted: BTreeMap<_, _> = call.texts("key").zip(call.texts("value")).collect_map();
     let fits = |content: &Content| content.metadata.is_some() && wanted.iter().all(|(key, value)| content.property(key) == Some(value));
     let version = store.versions(&subject).rfind(|version| (with_deleted || !version.deleted) && fits(&version.content)).cloned();
     let version = version.ok_or_else(|| lookup::missing(&store, &subject, with_deleted, ApiError::schema_not_found()))?;
@@ -215,7 +216,7 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &Call) -> Result<String> {
     let store = schemas.read();
     // An alias with the prefix brings in its subject, which need not have it.
     let mut subjects: BTreeMap<String, Vec<String>> =
-        store.subjects(&prefix).map(|(subject, _)| (subject.to_string(), Vec::new())).collect();
+        store.subjects(&prefix).map(|(subject, _)| (subject.to_string(), Vec::new())).collect_map();
     for (alias, subject) in call.flag("aliases").then(|| store.aliases()).into_iter().flatten() {
         let (context, name) = names::split(alias);
         if names::prefix_in(&prefix, context).is_some_and(|start| name.starts_with(start)) {

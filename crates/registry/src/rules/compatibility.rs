@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_schema::compatibility::Policy;
 use ottla_schema::{Incompatibility, Schema};
+use ottla_wire::internal::Collect;
 
 use super::error::{ApiError, Result};
 use super::parser::{self, Parsed, Schemas};
@@ -82,5 +83,5 @@ fn reserved_field_reasons(new: &Parsed, latest: Option<&Arc<Version>>) -> Vec<St
 }
 
 fn reserved_fields(content: &Content) -> BTreeSet<&str> {
-    content.property("confluent:reserved").unwrap_or_default().split(',').map(str::trim).filter(|field| !field.is_empty()).collect()
+    content.property("confluent:reserved").unwrap_or_default().split(',').map(str::trim).filter(|field| !field.is_empty()).collect_set()
 }

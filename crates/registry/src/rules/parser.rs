@@ -1,11 +1,12 @@
 //! Resolves a schema's references and parses it, through a cache of bounded size.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, RwLockReadGuard};
 
 use ottla_schema::identity::Reference;
-use ottla_schema::names;
-use ottla_schema::{Dependency, Schema, SchemaError, SchemaType, Strictness, limits};
+use ottla_schema::{Dependency, Schema, SchemaError, SchemaType, Strictness, limits, names};
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::{Mutex, RwLock};
 
 use super::error::{ApiError, Result};
 use super::strict;
@@ -38,7 +39,7 @@ pub(crate) struct Parsed {
 
 impl<'a> Schemas<'a> {
     pub(crate) fn read(self) -> RwLockReadGuard<'a, Store> {
-        self.store.read().unwrap_or_else(PoisonError::into_inner)
+        self.store.read()
     }
 
     pub(crate) fn parse_stored(self, version: &Version) -> Result<Arc<dyn Schema>> {
@@ -75,7 +76,7 @@ impl<'a> Schemas<'a> {
         }
         if (normalize || config.normalize == Some(true)) && !imports {
             content.text = schema.normalized().map_err(|error| invalid(&content, &error.to_string()))?.into();
-            content.references.sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
+            content.references.shared_sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
             content.references.dedup();
             schema = self.parse(subject, &content, Strictness::Stored, true)?;
         } else {
@@ -167,10 +168,6 @@ impl Cache {
         Cache { generation_entries: entries / 2, generations: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Generations> {
-        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn parse(
         &self,
         schema_type: SchemaType,
@@ -184,7 +181,7 @@ impl Cache {
         }
         let named = dependencies.iter().map(|dependency| (dependency.name.clone(), dependency.text.clone())).collect();
         let input = Input { schema_type, is_new: strictness == Strictness::New, text: text.clone(), dependencies: named };
-        let mut generations = self.lock();
+        let mut generations = self.generations.lock();
         if let Some(schema) = generations.young.get(&input) {
             return Ok(schema.clone());
         }
@@ -192,7 +189,7 @@ impl Cache {
         drop(generations);
 
         let schema = old.map_or_else(|| ottla_schema::parse(schema_type, text, dependencies, strictness), Ok)?;
-        let mut generations = self.lock();
+        let mut generations = self.generations.lock();
         if generations.young.len() >= self.generation_entries || generations.young_bytes + bytes > GENERATION_BYTES {
             generations.old = std::mem::take(&mut generations.young);
             generations.young_bytes = 0;

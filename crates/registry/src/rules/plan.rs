@@ -3,6 +3,7 @@
 //! Invariant: the store is consistent after each of them, because a write can be cut short.
 
 use ottla_schema::names;
+use ottla_wire::internal::SharedSort;
 
 use crate::backend::Record;
 use crate::store::Store;
@@ -50,7 +51,7 @@ impl Plan {
     /// That includes ids which another registry has deleted, so an empty plan can have records too.
     pub(crate) fn into_records(mut self, store: &Store) -> Vec<Record> {
         self.contexts_to_mark.extend(store.unmarked_contexts().map(str::to_owned));
-        self.contexts_to_mark.sort();
+        self.contexts_to_mark.shared_sort();
         self.contexts_to_mark.dedup();
         let marks = self.contexts_to_mark.into_iter().filter_map(|context| {
             let value = Some(records::highest_id_value(store.context(&context)?.highest_id));

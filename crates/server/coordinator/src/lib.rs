@@ -27,4 +27,3 @@ pub mod runtime;
 pub mod share;
 pub mod timers;
 pub mod transaction;
-

@@ -22,15 +22,16 @@ mod tests;
 use std::collections::HashMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_log::internal::Task;
-use tokio::sync::{Semaphore, mpsc, oneshot};
 use ottla_wire::common::clock::Clock;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::codec::EncodeError;
 use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::timers::Now;
 use reads::{Question, Read, Reads, View};
@@ -334,7 +335,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
 
     fn shards(&self) -> MutexGuard<'_, HashMap<i32, Handle<S>>> {
         // The map is only changed by single calls, so it stays consistent even after a panic.
-        self.shards.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shards.lock()
     }
 
     /// Loads and serves a partition, because this broker leads it in this epoch. A shard that is

@@ -8,9 +8,10 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use futures_util::future::BoxFuture;
 use ottla_wire::common::uuid::Uuid;
 use tokio::sync::{Semaphore, watch};
@@ -103,7 +104,7 @@ impl Cache {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(crate) fn change_limits(&self, kind: Kind, change: impl FnOnce(&mut Limits)) {

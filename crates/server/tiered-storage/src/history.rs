@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, ControlRecord, NO_SEQUENCE};
@@ -70,7 +71,7 @@ impl History {
             others: Vec::new(),
         };
         // The newest segments come first, so that they win over those that they cover.
-        all.sort_by_cached_key(|segment| {
+        all.shared_sort_by_cached_key(|segment| {
             let offsets = history.offsets_of(segment);
             (Reverse(offsets.end), offsets.start, Reverse(segment.event_timestamp_ms))
         });

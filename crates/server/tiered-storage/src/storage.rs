@@ -16,6 +16,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use ottla_object_storage::{Bucket, ErrorKind};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
@@ -254,6 +255,6 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 fn settings_in(properties: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let prefix = properties.get("remote.log.storage.manager.impl.prefix").map_or("rsm.config.", |prefix| prefix.trim());
     let settings: BTreeMap<String, String> =
-        properties.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))).collect();
+        properties.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))).collect_map();
     if settings.is_empty() { properties.clone() } else { settings }
 }

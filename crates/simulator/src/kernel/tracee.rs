@@ -12,6 +12,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use ottla_wire::internal::Collect;
 use anyhow::{Context, Result, bail};
 use nix::libc;
 use nix::sys::personality::{self, Persona};
@@ -94,7 +95,7 @@ pub(crate) fn become_program(arguments: &[OsString]) -> Result<()> {
     personality::set(Persona::ADDR_NO_RANDOMIZE)?;
     ptrace::traceme()?;
     signal::raise(Signal::SIGSTOP)?;
-    let unseen: BTreeMap<_, _> = UNSEEN.iter().map(|&call| (call, Vec::new())).collect();
+    let unseen: BTreeMap<_, _> = UNSEEN.iter().map(|&call| (call, Vec::new())).collect_map();
     let filter: BpfProgram = SeccompFilter::new(unseen, SeccompAction::Trace(0), SeccompAction::Allow, TargetArch::x86_64)?.try_into()?;
     seccompiler::apply_filter(&filter)?;
     Err(Command::new(program).args(arguments).exec().into())

@@ -9,6 +9,7 @@ mod probes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
 use anyhow::Result;
 
 use self::duties::{Duty, Soundness};
@@ -46,7 +47,7 @@ pub(crate) fn watch(world: &mut World<'_>, suspects: &[Host], duration_ns: u64) 
         let now_ns = world.kernel.now_ns;
         let is_due = |duty: &Duty| done.get(duty).is_none_or(|&at_ns| at_ns + SECOND <= now_ns.min(end_ns));
         let debts = Soundness::new(world, suspects).debts(&remote_reads, is_due);
-        let owed: BTreeSet<&Duty> = debts.iter().filter(|debt| debt.is_owed).map(|debt| &debt.duty).collect();
+        let owed: BTreeSet<&Duty> = debts.iter().filter(|debt| debt.is_owed).map(|debt| &debt.duty).collect_set();
         owed_since.retain(|duty, _| owed.contains(duty));
         for duty in owed {
             let waited_ns = now_ns - *owed_since.entry(duty.clone()).or_insert(now_ns);

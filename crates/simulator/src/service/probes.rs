@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 
+use ottla_wire::internal::Collect;
 use anyhow::{Context, Result};
 use ottla_wire::internal::java::hash::hash_code;
 use ottla_wire::protocol::batch::{BatchBuilder, Batches};
@@ -70,7 +71,7 @@ impl Probes {
 
     /// Sends a probe for each debt that has none.
     pub(super) fn send(&mut self, world: &mut World<'_>, debts: &[Debt]) -> Result<()> {
-        let asked: BTreeSet<Duty> = self.under_way.iter().flat_map(|probe| probe.duties.clone()).collect();
+        let asked: BTreeSet<Duty> = self.under_way.iter().flat_map(|probe| probe.duties.clone()).collect_set();
         // A request waits for its slowest partition, so those of a failing leader get their own.
         let mut writes: BTreeMap<(Host, bool), Vec<Key>> = BTreeMap::new();
         for Debt { duty, debtor, .. } in debts.iter().filter(|debt| !asked.contains(&debt.duty)) {

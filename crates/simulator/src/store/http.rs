@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use percent_encoding::percent_decode_str;
@@ -23,7 +24,7 @@ impl Request {
         let mut head = httparse::Request::new(&mut fields);
         let httparse::Status::Complete(head_len) = head.parse(&received[..]).map_err(anyhow::Error::msg)? else { return Ok(None) };
         let headers: BTreeMap<String, String> =
-            head.headers.iter().map(|it| (it.name.to_lowercase(), String::from_utf8_lossy(it.value).into_owned())).collect();
+            head.headers.iter().map(|it| (it.name.to_lowercase(), String::from_utf8_lossy(it.value).into_owned())).collect_map();
         ensure!(!headers.contains_key("transfer-encoding"), "S3 takes no request without a length");
         let body_len = headers.get("content-length").map_or(Ok(0), |len| len.parse::<usize>())?;
         if received.len() < head_len + body_len {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -118,7 +119,7 @@ impl Bucket {
             let slash = key.strip_prefix(prefix)?.find('/').filter(|_| has_folders);
             Some(slash.map_or(&key[..], |at| &key[..=prefix.len() + at]))
         });
-        let names: BTreeSet<&str> = names.filter(|name| *name > after).collect();
+        let names: BTreeSet<&str> = names.filter(|name| *name > after).collect_set();
         let (mut objects, mut folders, mut next) = (String::new(), String::new(), String::new());
         for name in names.iter().take(KEYS_IN_A_PAGE) {
             if let Some(Object { content, modified, .. }) = self.objects.get(*name) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{BatchView, Batches};
@@ -41,7 +42,7 @@ pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTr
         (is_swap || suffix == "log").then_some((base_offset.parse::<i64>().ok()?, is_swap, path.clone()))
     };
     let mut segments: Vec<_> = list(directory).into_iter().filter_map(segment).collect();
-    segments.sort();
+    segments.shared_sort();
     let first = segments.iter().rposition(|&(base_offset, is_swap, _)| base_offset <= from && !is_swap).unwrap_or(0);
     let mut found = BTreeMap::new();
     for (_, (_, _, path)) in segments.iter().enumerate().filter(|&(index, &(_, is_swap, _))| is_swap || index >= first) {
@@ -132,6 +133,6 @@ pub(super) fn set_aside(log_dirs: &[PathBuf]) -> Vec<PathBuf> {
 
 pub(crate) fn list(directory: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-    paths.sort();
+    paths.shared_sort();
     paths
 }

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use ottla_sql_language::split;
+use ottla_wire::internal::SharedSort;
 use regex::Regex;
 
 use crate::case::{Case, records};
@@ -85,7 +86,7 @@ fn collect(folder: &Path, options: &Options, seen: &mut HashSet<PathBuf>, files:
     let mut entries =
         folder.read_dir().and_then(|entries| entries.map(|it| Ok(it?.path())).collect::<Result<Vec<_>, _>>()).map_err(failed)?;
     entries.retain(|entry| !entry.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")));
-    entries.sort();
+    entries.shared_sort();
     for entry in entries {
         if entry.is_dir() {
             collect(&entry, options, seen, files)?;

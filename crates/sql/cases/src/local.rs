@@ -1,12 +1,13 @@
 //! Runs a JSON case on test drivers: one for each query, and one query after the other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use indexmap::{IndexMap, IndexSet};
 use ottla_sql::PersistentQuery;
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{Grammar, SqlResult, split};
+use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 use crate::case::Case;
@@ -133,7 +134,7 @@ impl Run<'_> {
         if self.queries.is_empty() {
             return Err("test did not generate any queries.".to_owned());
         }
-        for topic in case.outputs.iter().map(|record| &record.topic).collect::<BTreeSet<_>>() {
+        for topic in case.outputs.iter().map(|record| &record.topic).collect_set() {
             let layout = layout_of(&world.engine, topic)?;
             let codec = Codec { layout: &layout, registry: &*world.registry, reads_doubles: case.reads_doubles };
             let actual = self.written.get(topic).into_iter().flatten().map(|raw| codec.read(raw)).collect::<Result<Vec<_>, _>>()?;
@@ -145,7 +146,7 @@ impl Run<'_> {
 
     /// An internal topic counts once a query has written to it.
     fn known_topics(&self) -> Vec<KnownTopic<'_>> {
-        let mut names: BTreeMap<String, Option<i32>> = self.written.keys().map(|name| (name.clone(), None)).collect();
+        let mut names: BTreeMap<String, Option<i32>> = self.written.keys().map(|name| (name.clone(), None)).collect_map();
         names.extend(self.world.topics.all().into_iter().map(|(name, info)| (name, Some(info.partitions))));
         let known = |(name, partitions): (String, Option<i32>)| {
             let is_sink = self.queries.values().any(|query| query.sink.as_ref().is_some_and(|sink| sink.topic == name));

@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use ottla_sql::{Engine, QueryTopic, Source};
 use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, SchemaType, subject};
 use ottla_sql_language::{NoTypes, parse_schema};
+use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::regex::Regex;
 
 use crate::case::CaseTopic;
@@ -92,7 +93,7 @@ fn check_topic(expected: &Json, topic: &KnownTopic<'_>, registry: &dyn SchemaReg
         let field = |rest: &str| format!("{}{rest}", part.name());
         let format = expected.object(&field("Format"))?.ok_or_else(|| format!("the field '{}' is missing", field("Format")))?;
         same(&field(" format"), format_named(format.required("format")?)?, actual.format)?;
-        let properties: BTreeMap<String, String> = format["properties"].plain_members().collect();
+        let properties: BTreeMap<String, String> = format["properties"].plain_members().collect_map();
         same(&field(" properties"), &properties, &actual.properties)?;
         same_features(&field(" features"), format.texts("features")?, actual)?;
         let given = topic.given.iter().flat_map(|given| &given.schemas).find(|schema| schema.part == part);

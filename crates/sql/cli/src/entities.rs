@@ -4,6 +4,7 @@ use std::io;
 
 use ottla_cli::output::Format;
 use ottla_sql_topics::without_links;
+use ottla_wire::internal::SharedSort;
 use serde_json::Value;
 
 use crate::cell;
@@ -53,7 +54,7 @@ fn list(screen: &mut Screen, all: &Value, columns: &[(&str, &str)]) -> io::Resul
 
 fn sorted(all: &Value, members: &[&str]) -> Value {
     let mut all = items(all).to_vec();
-    all.sort_by_cached_key(|item| members.iter().map(|member| text(&item[member])).collect::<Vec<_>>());
+    all.shared_sort_by_cached_key(|item| members.iter().map(|member| text(&item[member])).collect::<Vec<_>>());
     all.into()
 }
 
@@ -104,7 +105,7 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
         "type_list" => {
             let types = entity["types"].as_object().into_iter().flatten();
             let mut rows: Vec<Vec<String>> = types.map(|(name, schema)| vec![name.clone(), type_text(schema)]).collect();
-            rows.sort();
+            rows.shared_sort();
             screen.table(&["Type Name", "Schema"], &rows)
         }
         "function_names" => {

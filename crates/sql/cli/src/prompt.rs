@@ -1,7 +1,6 @@
 //! The shell at a terminal: a line editor with history and completion.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use ottla_cli::output::printable;
 use ottla_cli::session::Runtime;
 use ottla_sql_language::lexer::{KEYWORDS, tokens};
 use ottla_sql_language::quoted_if_needed;
+use ottla_wire::internal::Collect;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -79,7 +79,7 @@ pub(crate) fn completions(line: &str, position: usize, sources: &[(String, Vec<S
         .filter(|name| printable(name) == *name && name.trim_start_matches('`').to_uppercase().starts_with(&typed.to_uppercase()));
     let cased =
         |name: String| if is_lower && !name.starts_with('`') && !name.contains(char::is_lowercase) { name.to_lowercase() } else { name };
-    (start, offers.map(cased).collect::<BTreeSet<_>>().into_iter().collect())
+    (start, offers.map(cased).collect_set().into_iter().collect())
 }
 
 impl Validator for Assistant<'_> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_sql_formats::{Part, SchemaText, subject};
 use ottla_sql_language::{Place, SqlError, SqlResult};
+use ottla_wire::internal::SharedSort;
 
 use crate::command::Command;
 use crate::planner::context::Registry;
@@ -62,7 +63,7 @@ impl Plan {
         // A new version of a subject cannot be taken back, so those come last, and among them the
         // key, which seldom changes.
         let mut registrations: Vec<_> = self.effects.registrations.iter().collect();
-        registrations.sort_by_key(|each| (!each.is_new_subject, each.part == Part::Key));
+        registrations.shared_sort_by_key(|each| (!each.is_new_subject, each.part == Part::Key));
         let outcome = registrations.iter().try_for_each(|each| self.register(each));
         if outcome.is_err() {
             self.take_back(topics);

@@ -1,9 +1,9 @@
 //! What the engine asks of a cluster's topics, and two forms of it that need no cluster.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_sql_language::{SqlError, SqlResult};
+use ottla_wire::internal::sync::Mutex;
 
 /// The topics of a cluster. Calls may block. An error is a whole sentence.
 pub trait Topics {
@@ -42,26 +42,26 @@ pub struct MemoryTopics(Mutex<BTreeMap<String, TopicInfo>>);
 
 impl MemoryTopics {
     pub fn insert(&self, name: &str, partitions: i32, replicas: i16) {
-        lock(&self.0).insert(name.to_owned(), TopicInfo { partitions, replicas, retention_ms: None });
+        self.0.lock().insert(name.to_owned(), TopicInfo { partitions, replicas, retention_ms: None });
     }
 
     pub fn all(&self) -> Vec<(String, TopicInfo)> {
-        lock(&self.0).iter().map(|(name, info)| (name.clone(), *info)).collect()
+        self.0.lock().iter().map(|(name, info)| (name.clone(), *info)).collect()
     }
 }
 
 impl Topics for MemoryTopics {
     fn describe(&self, topic: &str) -> Result<Option<TopicInfo>, String> {
-        Ok(lock(&self.0).get(topic).copied())
+        Ok(self.0.lock().get(topic).copied())
     }
 
     fn create(&self, topic: &NewTopic) -> Result<(), String> {
-        lock(&self.0).insert(topic.name.clone(), topic.info());
+        self.0.lock().insert(topic.name.clone(), topic.info());
         Ok(())
     }
 
     fn delete(&self, topic: &str) -> Result<(), String> {
-        lock(&self.0).remove(topic);
+        self.0.lock().remove(topic);
         Ok(())
     }
 }
@@ -81,17 +81,17 @@ impl<'a> Sandbox<'a> {
 
 impl Topics for Sandbox<'_> {
     fn describe(&self, topic: &str) -> Result<Option<TopicInfo>, String> {
-        let changed = lock(&self.changed).get(topic).copied();
+        let changed = self.changed.lock().get(topic).copied();
         changed.map_or_else(|| self.real.describe(topic), Ok)
     }
 
     fn create(&self, topic: &NewTopic) -> Result<(), String> {
-        lock(&self.changed).insert(topic.name.clone(), Some(topic.info()));
+        self.changed.lock().insert(topic.name.clone(), Some(topic.info()));
         Ok(())
     }
 
     fn delete(&self, topic: &str) -> Result<(), String> {
-        lock(&self.changed).insert(topic.to_owned(), None);
+        self.changed.lock().insert(topic.to_owned(), None);
         Ok(())
     }
 }
@@ -99,8 +99,4 @@ impl Topics for Sandbox<'_> {
 /// Describes a topic that a query is to read.
 pub(crate) fn existing(topics: &dyn Topics, topic: &str) -> SqlResult<TopicInfo> {
     topics.describe(topic).map_err(SqlError::new)?.ok_or_else(|| SqlError::new(format!("Kafka topic does not exist: {topic}")))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,9 @@
 //! Keeps what a call has compiled from a text: a regular expression, a pattern, a zone or a path.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use ottla_wire::internal::sync::Mutex;
 
 use crate::failure::Outcome;
 
@@ -35,7 +37,7 @@ impl<T> Cache<T> {
     }
 
     fn other(&self, text: &str) -> Arc<Outcome<T>> {
-        let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut others = self.others.lock();
         if let Some(known) = others.get(text) {
             return known.clone();
         }

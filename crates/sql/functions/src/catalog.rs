@@ -2,6 +2,8 @@
 
 use std::sync::LazyLock;
 
+use ottla_wire::internal::SharedSort;
+
 use crate::aggregate;
 use crate::function::Function;
 use crate::scalar::{arrays, bytes, conditional, dates, json, lambdas, maps, math, regex, strings, tables, urls};
@@ -28,7 +30,7 @@ pub fn functions() -> &'static [Function] {
             urls::FUNCTIONS,
         ]
         .concat();
-        all.sort_by_key(|function| function.name);
+        all.shared_sort_by_key(|function| function.name);
         all
     });
     &ALL

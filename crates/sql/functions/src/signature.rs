@@ -7,6 +7,7 @@
 use std::fmt;
 
 use ottla_sql_language::{Quoting, SqlError, SqlResult, SqlType};
+use ottla_wire::internal::SharedSort;
 
 use crate::decimal;
 
@@ -212,7 +213,7 @@ impl Signature {
 pub(crate) fn choose<'a>(name: &str, signatures: &'a [Signature], actuals: &[Actual], may_cast: bool) -> SqlResult<&'a Signature> {
     let taking = |may_cast| signatures.iter().filter(|signature| signature.takes(actuals, may_cast)).collect::<Vec<_>>();
     let mut candidates = Some(taking(false)).filter(|exact| !exact.is_empty()).unwrap_or_else(|| taking(may_cast));
-    candidates.sort_by_key(|signature| std::cmp::Reverse(signature.rank()));
+    candidates.shared_sort_by_key(|signature| std::cmp::Reverse(signature.rank()));
     let given = || joined(actuals);
     let problem = match candidates[..] {
         [] => format!("does not accept parameters ({}).\nValid alternatives are:", given()),

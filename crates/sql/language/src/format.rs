@@ -3,6 +3,8 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use ottla_wire::internal::SharedSort;
+
 use crate::ast::{
     ConnectorKind, Constraint, CreateAsSelect, CreateSource, Emit, Expr, ExprKind, Identifier, InsertValues, Interval, Join, JoinKind,
     Listing, LogicalOperator, Print, Properties, Query, Relation, SelectItem, Statement, TableElement, Window, WindowKind, Within,
@@ -263,7 +265,7 @@ impl Display for Properties {
             return Ok(());
         }
         let mut sorted: Vec<_> = self.0.iter().collect();
-        sorted.sort_by_key(|property| &property.name);
+        sorted.shared_sort_by_key(|property| &property.name);
         let name = |name: &str| if quoted_if_needed(name) == name { name.to_owned() } else { string(name) };
         write!(
             f,

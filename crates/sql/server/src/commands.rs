@@ -3,17 +3,18 @@
 //! Invariant: a server writes only after it has read all records, so it never adds to a topic that
 //! it does not understand.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
-use ottla_resource_limits::aside;
 use ottla_client::admin::NewTopic;
 use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition};
 use ottla_client::{ErrorCode, Producer, ProducerRecord};
+use ottla_resource_limits::aside;
 use ottla_sql::Engine;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BatchHeader, Record};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -118,7 +119,7 @@ impl Commands {
     }
 
     pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 
     async fn read(&self, position: &mut ReadPosition, wait: Duration) -> std::result::Result<(), ReadError> {

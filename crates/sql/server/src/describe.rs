@@ -11,6 +11,7 @@ use ottla_sql_language::ast::{Identifier, Listing, SourceKind};
 use ottla_sql_language::{SqlError, names_a_secret};
 use ottla_streams::StreamsError;
 use ottla_streams::internal::dropped;
+use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 
 use crate::config::STREAMS;
@@ -76,7 +77,7 @@ pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Re
 
 fn properties(node: &Node, overrides: &Properties) -> Value {
     let long = |name: &str| if name.starts_with("ksql.") { name.to_owned() } else { format!("{STREAMS}{name}") };
-    let mut all: BTreeMap<_, _> = default_properties().into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    let mut all: BTreeMap<_, _> = default_properties().into_iter().map(|(name, value)| (name.to_owned(), value)).collect_map();
     let defaults: Vec<_> =
         all.keys().filter(|name| !node.config.given.contains_key(*name) && !overrides.contains_key(*name)).cloned().collect();
     let given = node
@@ -126,7 +127,7 @@ async fn readers(node: &Node) -> Result<BTreeMap<String, BTreeMap<String, usize>
                 .assignment
                 .iter()
                 .map(|partition| &partition.topic)
-                .collect::<BTreeSet<_>>()
+                .collect_set()
                 .into_iter()
                 .for_each(|topic| count(topic, &group.group_id, 1));
         }
@@ -247,7 +248,8 @@ fn losses(seen: &Seen) -> String {
 async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
     let (kafka, mut summaries) = (&node.kafka, Vec::new());
     let committed = kafka.admin.list_group_offsets(&query.application_id, None, false).await.unwrap_or_default();
-    let topics: BTreeSet<&str> = query.sources.iter().map(|source| &*source.topic).chain(committed.keys().map(|it| &*it.topic)).collect();
+    let topics: BTreeSet<&str> =
+        query.sources.iter().map(|source| &*source.topic).chain(committed.keys().map(|it| &*it.topic)).collect_set();
     for topic in topics {
         let Ok(Some(described)) = kafka.describe(topic).await else { continue };
         let partitions = partitions_of(&described);

@@ -8,6 +8,7 @@ use ottla_security::internal::read_text;
 use ottla_sql::{Engine, Properties, Sandbox};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{Piece, SqlResult};
+use ottla_wire::internal::Collect;
 
 use crate::config::Config;
 use crate::kafka::Kafka;
@@ -38,7 +39,7 @@ pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Confi
     for query in rehearsed.queries().filter(|query| query.id.starts_with("INSERTQUERY_") && groups.contains(&query.application_id)) {
         let (id, group) = (&query.id, &query.application_id);
         let inputs = kafka.inputs_of(group).with_context(|| format!("cannot describe the group {group}"))?;
-        let own: BTreeSet<String> = query.sources.iter().map(|source| source.topic.clone()).collect();
+        let own: BTreeSet<String> = query.sources.iter().map(|source| source.topic.clone()).collect_set();
         if !inputs.is_empty() && inputs != own {
             bail!(
                 "{file}: the query {id} stands in the place of one that read {}, and would lose its offsets and state; \

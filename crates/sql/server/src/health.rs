@@ -10,6 +10,7 @@ use bytes::Bytes;
 use hyper::Request;
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_streams::internal::dropped;
+use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -64,7 +65,7 @@ pub(crate) fn status(node: &Node, id: &str) -> Result<Value> {
 
 /// The servers that the queries' groups know, with the partitions that each reads.
 pub(crate) async fn cluster_status(node: &Node) -> Value {
-    let queries: BTreeMap<_, _> = node.view().engine.queries().map(|query| (query.application_id.clone(), query.id.clone())).collect();
+    let queries: BTreeMap<_, _> = node.view().engine.queries().map(|query| (query.application_id.clone(), query.id.clone())).collect_map();
     let mut servers = BTreeMap::from([(node.address.clone(), BTreeMap::<&String, [BTreeSet<(bool, String, i32)>; 2]>::new())]);
     for group in node.kafka.admin.describe_streams_groups(&queries.keys().cloned().collect::<Vec<_>>()).await.into_values().flatten() {
         let (Some(id), subtopologies) = (queries.get(&group.group_id), group.topology.and_then(|it| it.subtopologies).unwrap_or_default())

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use hyper::{Request, Response};
-use ottla_resource_limits::aside;
 use ottla_client::ProducerRecord;
+use ottla_resource_limits::aside;
 use ottla_service::caller::{AclOperation, Caller};
 use ottla_service::streamed::{Upload, continue_body};
 use ottla_sql::{Inserter, NewRecord};

@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_sql_functions::{coerce, date_text, time_text, timestamp_text};
 use ottla_sql_language::{BigDecimal, Column, Namespace, Row, SqlType, Value, parse_expression};
+use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -134,7 +135,7 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: Sender) ->
 /// The entries of an object in the order of its text.
 fn in_order(text: &str) -> Option<Vec<(String, &RawValue)>> {
     let mut entries = Vec::from_iter(serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok()?);
-    entries.sort_by_key(|(_, value)| value.get().as_ptr());
+    entries.shared_sort_by_key(|(_, value)| value.get().as_ptr());
     Some(entries)
 }
 

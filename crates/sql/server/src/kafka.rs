@@ -1,8 +1,8 @@
 //! The server's own clients of the brokers, and topics as the engine sees them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ottla_client::admin::{self, ConfigResource, IsolationLevel, ListGroupsFilter, OffsetSpec, TopicDescription};
@@ -11,7 +11,8 @@ use ottla_client::internal::is_property_of;
 use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode, Producer, TopicPartition};
 use ottla_sql::{NewTopic, Properties, TopicInfo, Topics};
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::Backoff;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::internal::{Backoff, Collect};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -36,7 +37,7 @@ pub(crate) fn client_config(kind: ClientKind, properties: &Properties, fixed: &[
     };
     let with = |prefix: &'static str| properties.iter().filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())));
     let all: BTreeMap<_, _> =
-        with("").chain(with(prefix)).filter(|(key, _)| is_property_of(kind, key)).chain(fixed.iter().copied()).collect();
+        with("").chain(with(prefix)).filter(|(key, _)| is_property_of(kind, key)).chain(fixed.iter().copied()).collect_map();
     Ok(ClientConfig::builder(kind).file(all).build()?)
 }
 
@@ -126,7 +127,7 @@ impl Kafka {
 
     /// The offsets of those partitions for which a broker has answered.
     pub(crate) async fn offsets(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> BTreeMap<TopicPartition, i64> {
-        let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
         let listed = self.admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
         listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.ok()?.offset))).collect()
     }
@@ -160,7 +161,7 @@ pub(crate) struct BlockingTopics {
 impl BlockingTopics {
     /// The topics that were created through this value.
     pub(crate) fn created(&self) -> Vec<String> {
-        self.created.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.created.lock().clone()
     }
 
     /// Whether a topic that it was to create was there already.
@@ -187,7 +188,7 @@ impl Topics for BlockingTopics {
             .block_on(self.kafka.create(topic))
             .inspect_err(|error| self.was_overtaken.store(error.is(ErrorCode::TopicAlreadyExists), Ordering::Relaxed))
             .map_err(|error| format!("Failed to create the Kafka topic {name}: {error}"))?;
-        self.created.lock().unwrap_or_else(PoisonError::into_inner).push(name.clone());
+        self.created.lock().push(name.clone());
         Ok(())
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ottla_client::admin::OffsetSpec;
 use ottla_sql::PersistentQuery;
 use ottla_streams::StreamsState;
+use ottla_wire::internal::Collect;
 use tokio::time::timeout;
 
 use crate::kafka::{Kafka, partitions_of};
@@ -25,7 +26,8 @@ pub(crate) async fn lag(kafka: &Kafka, query: &PersistentQuery, seen: &Seen) -> 
 
 async fn group_lag(kafka: &Kafka, query: &PersistentQuery) -> Option<i64> {
     let committed = kafka.admin.list_group_offsets(&query.application_id, None, false).await.ok()?;
-    let topics: BTreeSet<&str> = query.sources.iter().map(|source| &*source.topic).chain(committed.keys().map(|it| &*it.topic)).collect();
+    let topics: BTreeSet<&str> =
+        query.sources.iter().map(|source| &*source.topic).chain(committed.keys().map(|it| &*it.topic)).collect_set();
     let mut partitions = Vec::new();
     for topic in topics {
         partitions.extend(partitions_of(&kafka.describe(topic).await.ok()??));

@@ -1,7 +1,7 @@
 //! What the requests of one server share.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, PoisonError, RwLock};
 
 use ottla_client::Producer;
 use ottla_security::internal::http_client::HttpClient;
@@ -9,6 +9,7 @@ use ottla_service::caller::Caller;
 use ottla_service::shares::Shares;
 use ottla_sql::Engine;
 use ottla_sql_formats::SchemaRegistry;
+use ottla_wire::internal::sync::RwLock;
 use tokio::sync::watch;
 
 use crate::commands::Commands;
@@ -70,7 +71,7 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn view(&self) -> Arc<View> {
-        Arc::clone(&self.view.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.view.read())
     }
 
     pub(crate) fn registry_of(&self, caller: &Caller) -> Result<Option<Arc<dyn SchemaRegistry>>> {
@@ -93,7 +94,7 @@ impl Node {
 
     /// Brings the view and the running queries into line with the ledger.
     pub(crate) fn follow(&self, ledger: &Ledger) {
-        *self.view.write().unwrap_or_else(PoisonError::into_inner) = View::new(ledger.engine.clone());
+        *self.view.write() = View::new(ledger.engine.clone());
         self.persistent.reconcile(ledger.wanted(), &declared_topics(&ledger.engine));
         for transient in self.transients.all() {
             let mut sources = transient.query.iter().flat_map(|query| &query.sources);

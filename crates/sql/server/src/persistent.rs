@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_resource_limits::{Jobs, SetAside, aside};
@@ -12,7 +12,8 @@ use ottla_sql_formats::SchemaRegistry;
 use ottla_streams::internal::{hosted, stall_of};
 use ottla_streams::{Counters, OffsetReset, RunningStreams, Streams, StreamsError, StreamsPool, StreamsState};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Backoff;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::internal::{Backoff, Collect};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -194,21 +195,13 @@ impl Persistent {
         Persistent { workshop: Arc::new(workshop), runs: Mutex::default(), tasks: Mutex::default() }
     }
 
-    fn runs(&self) -> MutexGuard<'_, BTreeMap<String, Run>> {
-        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn tasks(&self) -> MutexGuard<'_, JoinSet<()>> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes these the queries that run, and retires all others. Each comes with whether it is paused,
     /// and how often it was resumed.
     pub(crate) fn reconcile(&self, wanted: Vec<(Arc<PersistentQuery>, bool, u64)>, declared: &Arc<BTreeSet<String>>) {
-        let (mut runs, mut tasks) = (self.runs(), self.tasks());
+        let (mut runs, mut tasks) = (self.runs.lock(), self.tasks.lock());
         while tasks.try_join_next().is_some() {}
         runs.retain(|_, run| !run.seen.borrow().has_ended);
-        let ids: BTreeSet<_> = wanted.iter().map(|(query, ..)| &query.id).collect();
+        let ids: BTreeSet<_> = wanted.iter().map(|(query, ..)| &query.id).collect_set();
         runs.iter().filter(|(id, _)| !ids.contains(id)).for_each(|(_, run)| _ = run.wish.send_replace(Wish::Retire(Arc::clone(declared))));
         for (query, is_paused, resumes) in &wanted {
             let wish = Wish::Run { query: Arc::clone(query), is_paused: *is_paused };
@@ -233,22 +226,22 @@ impl Persistent {
     /// Finishes the clean-up after a query that was terminated before this server started.
     pub(crate) fn remove_later(&self, application: String, declared: Arc<BTreeSet<String>>) {
         let workshop = Arc::clone(&self.workshop);
-        self.tasks().spawn(async move { workshop.remove(&application, &declared).await });
+        self.tasks.lock().spawn(async move { workshop.remove(&application, &declared).await });
     }
 
     pub(crate) fn seen(&self, id: &str) -> Seen {
-        self.runs().get(id).map(|run| run.seen.borrow().clone()).unwrap_or_default()
+        self.runs.lock().get(id).map(|run| run.seen.borrow().clone()).unwrap_or_default()
     }
 
     /// The application of exactly this version of a query, if it runs.
     pub(crate) fn streams(&self, query: &Arc<PersistentQuery>) -> Option<Arc<RunningStreams>> {
-        let runs = self.runs();
+        let runs = self.runs.lock();
         let seen = runs.get(&query.id)?.seen.borrow();
         seen.streams.clone().filter(|_| seen.started.as_ref().is_some_and(|started| Arc::ptr_eq(started, query)))
     }
 
     async fn await_seen(&self, id: &str, test: impl FnMut(&Seen) -> bool) -> Option<Seen> {
-        let mut seen = self.runs().get(id)?.seen.clone();
+        let mut seen = self.runs.lock().get(id)?.seen.clone();
         seen.wait_for(test).await.ok().map(|seen| seen.clone())
     }
 
@@ -275,13 +268,13 @@ impl Persistent {
 
     /// Waits until all queries that were retired have been cleaned up. No other may run.
     pub(crate) async fn await_removals(&self) {
-        let mut tasks = std::mem::take(&mut *self.tasks());
+        let mut tasks = std::mem::take(&mut *self.tasks.lock());
         while tasks.join_next().await.is_some() {}
     }
 
     /// Lets all queries commit and leave their groups.
     pub(crate) async fn stop(&self) {
-        let ids: Vec<_> = self.runs().iter().map(|(id, run)| (id.clone(), run.wish.send_replace(Wish::Stop)).0).collect();
+        let ids: Vec<_> = self.runs.lock().iter().map(|(id, run)| (id.clone(), run.wish.send_replace(Wish::Stop)).0).collect();
         for id in ids {
             self.await_end(&id).await;
         }
@@ -289,8 +282,8 @@ impl Persistent {
     }
 
     pub(crate) fn abort(&self) {
-        self.tasks().abort_all();
-        self.runs().clear();
+        self.tasks.lock().abort_all();
+        self.runs.lock().clear();
     }
 }
 

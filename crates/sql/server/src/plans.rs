@@ -4,11 +4,12 @@
 //! Invariant: a kept plan gives the rows that a new one would.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use ottla_sql::{Properties, PullQuery};
 use ottla_sql_language::Value;
 use ottla_sql_language::ast::{ExprKind, Query};
+use ottla_wire::internal::sync::Mutex;
 
 const KEPT_PLANS: usize = 4_096;
 const LONGEST_KEPT_TEXT: usize = 1_024;
@@ -25,12 +26,12 @@ struct Shelf(Mutex<HashMap<Box<[u8]>, Arc<Pull>>>);
 
 impl Shelf {
     fn get(&self, label: &[u8]) -> Option<Arc<Pull>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(label).cloned()
+        self.0.lock().get(label).cloned()
     }
 
     fn put(&self, label: &[u8], pull: &Arc<Pull>) {
         if label.len().max(pull.text.len()) <= LONGEST_KEPT_TEXT {
-            let mut plans = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut plans = self.0.lock();
             if plans.len() == KEPT_PLANS {
                 plans.clear();
             }

@@ -4,8 +4,8 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_resource_limits::polled_aside;
 use ottla_client::{Consumer, ConsumerRecord};
+use ottla_resource_limits::polled_aside;
 use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Decoded, Decoder, Part, unknown_fields_notice};
 use ottla_service::caller::AclOperation;

@@ -13,6 +13,7 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use ottla_client::producer::partition_for_key;
 use ottla_service::caller::{AclOperation, Caller};
 use ottla_service::shares;
+use ottla_wire::internal::Collect;
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -80,7 +81,7 @@ pub(crate) async fn run(node: &Node, pull: &Arc<Pull>, share: Option<Share>, cal
         None => {
             let mut owners = streams.owners(&query.store).map_err(refusal)?;
             if let Some(keys) = query.keys() {
-                let wanted: BTreeSet<_> = keys.iter().map(|key| partition_for_key(key, owners.len())).collect();
+                let wanted: BTreeSet<_> = keys.iter().map(|key| partition_for_key(key, owners.len())).collect_set();
                 owners.retain(|owner| wanted.contains(&owner.partition));
             }
             for owner in owners.iter().filter(|owner| !owner.is_local) {

@@ -4,12 +4,13 @@
 //! registry for a caller, it asks with that caller's login.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::Context;
 use ottla_service::caller::Caller;
 use ottla_sql::Properties;
 use ottla_sql_formats::HttpRegistry;
+use ottla_wire::internal::sync::Mutex;
 
 use crate::config::{REGISTRY, REGISTRY_USER};
 use crate::refusal::{Refusal, Result, SERVER_ERROR};
@@ -39,7 +40,7 @@ impl Registries {
         let Some(properties) = self.for_callers.as_ref().filter(|_| self.own.is_some() && !caller.is_the_service()) else {
             return Ok(self.own.clone());
         };
-        let (login, mut known) = (caller.user_info(), self.of_callers.lock().unwrap_or_else(PoisonError::into_inner));
+        let (login, mut known) = (caller.user_info(), self.of_callers.lock());
         if let Some(registry) = known.get(&login) {
             return Ok(Some(Arc::clone(registry)));
         }

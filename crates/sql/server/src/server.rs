@@ -1,7 +1,7 @@
 //! The start and the end of a server.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use ottla_security::internal::http_client::{self, HttpClient};
@@ -12,6 +12,7 @@ use ottla_sql::{Engine, Properties};
 use ottla_sql_formats::SchemaRegistry;
 use ottla_streams::StreamsPool;
 use ottla_wire::common::errors::one_line;
+use ottla_wire::internal::sync::RwLock;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};

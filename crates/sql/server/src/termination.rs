@@ -7,6 +7,7 @@ use ottla_service::caller::{AclOperation, Caller};
 use ottla_sql::Engine;
 use ottla_sql_formats::{Part, subject};
 use ottla_wire::common::pattern::Pattern;
+use ottla_wire::internal::Collect;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -27,7 +28,7 @@ struct Arguments {
 /// The topics of queries' results that a pattern names, with whether their keys and values have
 /// subjects.
 fn doomed(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<Part>)> {
-    let of_users: BTreeSet<_> = engine.sources().filter(|source| !source.is_derived).map(|source| &source.topic).collect();
+    let of_users: BTreeSet<_> = engine.sources().filter(|source| !source.is_derived).map(|source| &source.topic).collect_set();
     let is_named = |topic: &str| patterns.iter().any(|pattern| pattern.is_match(topic).unwrap_or(false));
     let sources = engine.sources().filter(|source| !of_users.contains(&source.topic) && is_named(&source.topic));
     let with_parts = sources.map(|source| {

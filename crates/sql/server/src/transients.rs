@@ -1,11 +1,12 @@
 //! The push queries and PRINT statements that run on this server.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use ottla_service::shares::Holder;
 use ottla_sql::TransientQuery;
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::config::PUSH_LIMIT;
@@ -56,7 +57,7 @@ impl Drop for Seat {
 
 impl Transients {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Transient>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a query whose id begins with `kind`. One client may have all places while no other wants

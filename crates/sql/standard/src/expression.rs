@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_sql_language::Value;
 use ottla_sql_language::ast::ComparisonOperator;
+use ottla_wire::internal::Collect;
 
 use crate::function::{Function, Outcome};
 use crate::types::Type;
@@ -96,7 +97,7 @@ impl Expr {
 
     /// The columns that it reads. The parameters of its lambdas are not among them.
     pub(crate) fn columns(&self) -> BTreeSet<ColumnId> {
-        let mut columns: BTreeSet<ColumnId> = self.walk().filter_map(Expr::as_column).collect();
+        let mut columns: BTreeSet<ColumnId> = self.walk().filter_map(Expr::as_column).collect_set();
         for node in self.walk() {
             match node.kind {
                 Kind::Lambda(Iteration::Transform { item } | Iteration::Filter { item }) => _ = columns.remove(&item),

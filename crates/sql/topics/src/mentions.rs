@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use ottla_sql_formats::Interest;
 use ottla_sql_language::lexer::{KEYWORDS, Token, TokenKind, tokens};
+use ottla_wire::internal::Collect;
 
 pub(crate) struct Mentions {
     pub(crate) interest: Interest,
@@ -27,7 +28,7 @@ fn is_keyword(token: &Token<'_>) -> bool {
 
 /// Returns the names in a text, in upper case.
 pub(crate) fn names_in(text: &str) -> BTreeSet<String> {
-    tokens(text).filter(is_name).map(|token| token.unquoted().to_uppercase()).collect()
+    tokens(text).filter(is_name).map(|token| token.unquoted().to_uppercase()).collect_set()
 }
 
 impl Mentions {

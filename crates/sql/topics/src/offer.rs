@@ -8,6 +8,7 @@ use ottla_sql_formats::{Guess, Interest, Kind, Mixture, Part, Sample, SchemaRegi
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Name, Quoting, SqlResult, is_system_column, quoted_if_needed};
 use ottla_sql_standard::is_time_text;
+use ottla_wire::internal::SharedSort;
 
 use crate::cluster::{Spans, size_of_spans};
 use crate::mentions::Mentions;
@@ -146,7 +147,7 @@ impl Offer {
             None => self.samples[1].hidden_members(),
         };
         names.retain(|name| is_system_column(name));
-        names.sort();
+        names.shared_sort();
         names.iter().map(|name| format!("the field {name} of {topic} is left out, because SQL has a column of that name")).collect()
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_sql::{AdHocSettings, Engine, Properties};
 use ottla_sql_formats::SchemaRegistry;
+use ottla_wire::internal::SharedSort;
 use tokio::sync::Mutex;
 
 use crate::cluster::{Cluster, Spans};
@@ -22,7 +23,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) async fn names(&self) -> anyhow::Result<Vec<String>> {
         let mut names = self.cluster.consumer.list_topics().await?;
-        names.sort();
+        names.shared_sort();
         Ok(names)
     }
 }

@@ -6,6 +6,7 @@ use ottla_sql::{Properties, Source};
 use ottla_sql_language::ast::{SourceKind, Statement};
 use ottla_sql_language::lexer::{TokenKind, tokens};
 use ottla_sql_language::{Column, Name, Namespace, NoTypes, SqlType, parse_statement, quoted};
+use ottla_wire::internal::SharedSort;
 
 use crate::topics::Topics;
 
@@ -107,7 +108,7 @@ fn columns(description: &Json<'_>) -> Vec<String> {
         format!("{}{role}", field_sql(field))
     };
     let mut fields: Vec<&Json<'_>> = items(&description["fields"]).iter().collect();
-    fields.sort_by_key(|field| (field["type"].as_str() != Some("KEY"), field["type"].as_str() == Some("HEADER")));
+    fields.shared_sort_by_key(|field| (field["type"].as_str() != Some("KEY"), field["type"].as_str() == Some("HEADER")));
     fields.into_iter().map(column).collect()
 }
 

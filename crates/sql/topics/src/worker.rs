@@ -8,13 +8,14 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use ottla_sql::OutputRow;
 use ottla_sql_language::{LogicalSchema, Value};
+use ottla_wire::internal::sync::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -79,10 +80,6 @@ struct Shared {
     writes: OnceLock<Writes>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn cancelled() -> anyhow::Error {
     anyhow!("the query was cancelled")
 }
@@ -99,7 +96,7 @@ impl Worker {
     pub(crate) fn wait<T>(&self, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
         let mut work = pin!(work);
         self.runtime.block_on(poll_fn(|context| {
-            let mut waker = locked(&self.shared.waker);
+            let mut waker = self.shared.waker.lock();
             if self.shared.is_cancelled.load(Ordering::Relaxed) {
                 return Poll::Ready(Err(cancelled()));
             }
@@ -114,7 +111,7 @@ impl Worker {
     }
 
     pub(crate) fn set_progress(&self, progress: Option<Progress>) {
-        *locked(&self.shared.progress) = progress;
+        *self.shared.progress.lock() = progress;
     }
 
     pub(crate) fn is_cancelled(&self) -> Arc<AtomicBool> {
@@ -128,7 +125,7 @@ struct Leash(Arc<Shared>);
 impl Drop for Leash {
     fn drop(&mut self) {
         self.0.is_cancelled.store(true, Ordering::Relaxed);
-        if let Some(waker) = locked(&self.0.waker).take() {
+        if let Some(waker) = self.0.waker.lock().take() {
             waker.wake();
         }
     }
@@ -158,7 +155,7 @@ pub(crate) async fn run<T: Send + 'static>(job: Job<T>, max_written_bytes: Optio
                 if let Some(most) = max_written_bytes.filter(|most| written > *most) {
                     return Err(DiskLimit(most).into());
                 }
-                let progress = locked(&leash.0.progress).clone();
+                let progress = leash.0.progress.lock().clone();
                 sink.progress(progress.as_ref());
             }
             event = received.recv() => match event {

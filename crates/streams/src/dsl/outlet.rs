@@ -1,6 +1,8 @@
 //! The connection between an operator and the ones after it, and between operators and topics.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use ottla_wire::internal::sync::Mutex;
 
 use crate::context::{Cx, Flow};
 use crate::description::TopicDescription;
@@ -44,7 +46,7 @@ impl<K: Clone, V: Clone> Outlet<K, V> {
     }
 
     pub(crate) fn attach_any_key(&self, operator: impl Fn(&mut Cx, Option<K>, V) -> Flow + Send + Sync + 'static) {
-        self.0.growing.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(operator));
+        self.0.growing.lock().push(Box::new(operator));
     }
 
     pub(crate) fn emit(&self, cx: &mut Cx, key: K, value: V) -> Flow {
@@ -53,7 +55,7 @@ impl<K: Clone, V: Clone> Outlet<K, V> {
 
     /// Carries a record through each following operator in turn, depth first.
     pub(crate) fn pass(&self, cx: &mut Cx, key: Option<K>, value: V) -> Flow {
-        let operators = self.0.complete.get_or_init(|| std::mem::take(&mut self.0.growing.lock().unwrap_or_else(PoisonError::into_inner)));
+        let operators = self.0.complete.get_or_init(|| std::mem::take(&mut self.0.growing.lock()));
         let Some((last, others)) = operators.split_last() else { return Ok(()) };
         for operator in others {
             operator(cx, key.clone(), value.clone())?;

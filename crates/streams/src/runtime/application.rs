@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
@@ -10,6 +10,8 @@ use ottla_client::protocol::messages::streams_group_heartbeat_request::Topology;
 use ottla_client::protocol::messages::streams_group_heartbeat_response::{EndpointToPartitions, TopicPartition};
 use ottla_client::{Admin, Cluster};
 use ottla_wire::common::clock::Clock;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::internal::{Collect, SharedSort};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -95,7 +97,7 @@ impl Status {
                 input.end_offset = input.end_offset.max(end.copied().unwrap_or(0));
             }
         }
-        tasks.sort_by_key(|task| task.id);
+        tasks.shared_sort_by_key(|task| task.id);
         tasks
     }
 
@@ -164,7 +166,7 @@ impl Application {
         partitions: impl IntoIterator<Item = (ottla_client::TopicPartition, OffsetSpec)>,
         isolation: IsolationLevel,
     ) -> Result<BTreeMap<ottla_client::TopicPartition, i64>, StreamsError> {
-        let specs: BTreeMap<_, _> = partitions.into_iter().collect();
+        let specs: BTreeMap<_, _> = partitions.into_iter().collect_map();
         if specs.is_empty() {
             return Ok(BTreeMap::new());
         }
@@ -176,11 +178,11 @@ impl Application {
     }
 
     pub(super) fn status(&self) -> MutexGuard<'_, Status> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+        self.status.lock()
     }
 
     pub(super) fn parked(&self) -> MutexGuard<'_, BTreeMap<TaskId, (Arc<TaskState>, Instant)>> {
-        self.parked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.parked.lock()
     }
 
     /// Keeps the state of a closed task for its next start.

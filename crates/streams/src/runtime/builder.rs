@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::Path;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
@@ -13,6 +13,7 @@ use ottla_client::internal::is_property_of;
 use ottla_client::{Admin, ClientKind};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::{properties, topic_name};
+use ottla_wire::internal::sync::Mutex;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;

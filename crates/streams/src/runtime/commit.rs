@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::consumer::OffsetAndMetadata;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::Record;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -89,7 +90,7 @@ impl Works {
         let mut has_changed = false;
         for &(_, reader, input) in &queues {
             let mut before: BTreeSet<usize> =
-                queues.iter().filter(|&&(_, to, at)| (to, at) == (reader, input)).map(|&(from, ..)| from).collect();
+                queues.iter().filter(|&&(_, to, at)| (to, at) == (reader, input)).map(|&(from, ..)| from).collect_set();
             while let Some(&(from, ..)) = queues.iter().find(|(from, to, _)| before.contains(to) && !before.contains(from)) {
                 before.insert(from);
             }

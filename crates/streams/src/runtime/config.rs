@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_client::admin::IsolationLevel;
@@ -14,6 +14,7 @@ use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::inert::line;
 use ottla_wire::common::suggest;
 use ottla_wire::internal::address::{Brackets, split_host_port};
+use ottla_wire::internal::sync::Mutex;
 
 use super::directory::default_root;
 use super::status::Endpoint;
@@ -150,7 +151,7 @@ impl ClientConfigs {
             all.extend(own.filter(|(key, _)| is_property_of(kind, key) && FIXED.iter().all(|(name, _)| name != key)).map(owned));
         }
         all.extend(fixed.iter().copied().map(owned));
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         known.retain(|(_, config)| config.strong_count() > 0);
         let equal = known.iter().filter(|(properties, _)| *properties == all).filter_map(|(_, config)| config.upgrade());
         if let Some(config) = equal.into_iter().find(|config| config.kind() == kind) {

@@ -14,11 +14,12 @@ use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
 
 const EXTENSION: &str = "redb";
 
@@ -78,7 +79,7 @@ impl Directory {
     }
 
     fn released(&self) -> MutexGuard<'_, BTreeMap<String, Option<Instant>>> {
-        self.released.lock().unwrap_or_else(PoisonError::into_inner)
+        self.released.lock()
     }
 
     /// Returns `None` while another thread still has the task.

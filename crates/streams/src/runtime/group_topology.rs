@@ -6,6 +6,7 @@
 //! Source: `StreamThread.initBrokerTopology`, `StreamsGroupHeartbeatRequestManager`.
 
 use ottla_client::protocol::messages::streams_group_heartbeat_request::{CopartitionGroup, KeyValue, Subtopology, TopicInfo, Topology};
+use ottla_wire::internal::SharedSort;
 
 use super::config::{Config, Properties};
 use crate::description::{self, Changelog, Description, StoreDescription};
@@ -13,14 +14,14 @@ use crate::description::{self, Changelog, Description, StoreDescription};
 pub(super) fn group_topology(description: &Description, config: &Config) -> Topology {
     let grouped = description.subtopologies.iter().enumerate().filter(|(_, subtopology)| !subtopology.global);
     let mut subtopologies: Vec<_> = grouped.map(|(id, subtopology)| subtopology_of(id, subtopology, description, config)).collect();
-    subtopologies.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+    subtopologies.shared_sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
     Topology { epoch: 0, subtopologies, ..Default::default() }
 }
 
 fn subtopology_of(id: usize, subtopology: &description::Subtopology, description: &Description, config: &Config) -> Subtopology {
     let names = |names: &mut dyn Iterator<Item = &String>| Vec::from_iter(names.cloned().collect::<std::collections::BTreeSet<_>>());
     let sorted = |mut topics: Vec<TopicInfo>| {
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.shared_sort_by(|a, b| a.name.cmp(&b.name));
         topics
     };
     let source_topics = names(&mut subtopology.inputs.iter().filter(|input| !input.internal).map(|input| &input.name));
@@ -57,7 +58,7 @@ fn subtopology_of(id: usize, subtopology: &description::Subtopology, description
 /// Returns names of topics in the order of a small `HashSet` of Java's.
 fn in_javas_order(mut names: Vec<&str>) -> Vec<&str> {
     let hash = |name: &str| name.bytes().fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-    names.sort_by_key(|name| (hash(name) ^ (hash(name) >> 16)) % 16);
+    names.shared_sort_by_key(|name| (hash(name) ^ (hash(name) >> 16)) % 16);
     names
 }
 

@@ -11,6 +11,7 @@ use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::internal::{PartitionReader, Taken};
 use ottla_client::{ErrorCode, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 
 use super::application::Application;
 use super::fault::{failed, of_reader, unreadable};
@@ -25,7 +26,7 @@ pub(super) async fn refuse(app: &Application, former: &[&str]) -> Result<(), Str
     let committed = group_offsets(app, None).await?;
     let is_internal = |name: &&str| app.description().is_repartition(name);
     let names = committed.keys().map(|partition| partition.topic.as_str()).filter(is_internal).chain(former.iter().copied());
-    let names: BTreeSet<&str> = names.filter(|name| app.topics(false).all(|read| read != *name)).collect();
+    let names: BTreeSet<&str> = names.filter(|name| app.topics(false).all(|read| read != *name)).collect_set();
     let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
     let mut partitions = partitions_of(app, &names).await?;
     // The offsets of a topic that was given up long ago expire one by one.

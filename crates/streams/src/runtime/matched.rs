@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{MutexGuard, OnceLock};
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::naming::PatternInput;
@@ -32,7 +33,7 @@ pub(super) struct Patterns {
 
 impl Patterns {
     pub(super) fn found(&self) -> MutexGuard<'_, Found> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+        self.found.lock()
     }
 
     pub(super) fn topics(&self) -> Vec<String> {

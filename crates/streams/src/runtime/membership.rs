@@ -14,7 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use ottla_client::consumer::ConsumerGroupMetadata;
@@ -23,6 +23,7 @@ use ottla_client::protocol::messages::streams_group_heartbeat_request::{Endpoint
 use ottla_client::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use ottla_client::{ApiError, ClientError, ErrorCode};
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -82,7 +83,7 @@ impl Seat {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, SeatState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the identity for commits.

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
 use ottla_client::TopicPartition;
 use ottla_client::consumer::OffsetAndMetadata;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -57,14 +57,10 @@ impl OffsetFile {
         OffsetFile { path, contents: Mutex::new(contents) }
     }
 
-    fn contents(&self) -> MutexGuard<'_, Contents> {
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Keeps only the offsets of these topics, and returns those that were created again. If one of
     /// them is internal, or all internal topics are new, the state is empty and no offset stays.
     pub(super) fn fit(&self, owner: Option<String>, ids: &BTreeMap<&str, Uuid>, is_internal: impl Fn(&str) -> bool) -> Vec<String> {
-        let mut contents = self.contents();
+        let mut contents = self.contents.lock();
         let mut before = std::mem::take(&mut contents.topics);
         if contents.owner != owner {
             before.clear();
@@ -86,19 +82,20 @@ impl OffsetFile {
     }
 
     pub(super) fn get(&self, partition: &TopicPartition) -> Option<OffsetAndMetadata> {
-        let (offset, leader_epoch, metadata) = self.contents().topics.get(&partition.topic)?.offsets.get(&partition.partition)?.clone();
+        let (offset, leader_epoch, metadata) =
+            self.contents.lock().topics.get(&partition.topic)?.offsets.get(&partition.partition)?.clone();
         Some(OffsetAndMetadata { offset, leader_epoch, metadata })
     }
 
     /// Returns whether this process has committed an offset for an earlier topic of that name. A
     /// commit has only the name, so the brokers take it for the new topic if that came first.
     pub(super) fn is_of_earlier_topic(&self, partition: &TopicPartition, topic_id: Uuid, offset: &OffsetAndMetadata) -> bool {
-        self.contents().recent.get(partition).is_some_and(|(id, committed)| *id != topic_id && committed == offset)
+        self.contents.lock().recent.get(partition).is_some_and(|(id, committed)| *id != topic_id && committed == offset)
     }
 
     /// Takes an offset that the group has. Only those of the topics in [`OffsetFile::fit`] are saved.
     pub(super) fn note(&self, partition: &TopicPartition, topic_id: Uuid, committed: &OffsetAndMetadata) {
-        let mut contents = self.contents();
+        let mut contents = self.contents.lock();
         contents.recent.insert(partition.clone(), (topic_id, committed.clone()));
         if contents.topics.get(&partition.topic).is_some_and(|topic| topic.id == topic_id.to_string()) {
             contents.set(partition, committed);
@@ -108,7 +105,7 @@ impl OffsetFile {
     /// Takes all offsets of the group, because the first process to come back gets every task. They
     /// may be older than a commit of this process.
     pub(super) fn note_group(&self, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) {
-        let mut contents = self.contents();
+        let mut contents = self.contents.lock();
         for (partition, committed) in offsets {
             if contents.recent.get(partition).is_none_or(|(_, own)| own.offset < committed.offset) {
                 contents.set(partition, committed);
@@ -118,7 +115,7 @@ impl OffsetFile {
 
     /// Writes the file if an offset has changed. The application can do without it.
     pub(super) fn save(&self) {
-        let mut contents = self.contents();
+        let mut contents = self.contents.lock();
         if std::mem::take(&mut contents.has_changed)
             && let Err(error) = write(&self.path, &contents)
         {

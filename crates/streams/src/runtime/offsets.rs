@@ -10,6 +10,7 @@ use ottla_client::protocol::messages::offset_for_leader_epoch_request::{OffsetFo
 use ottla_client::protocol::messages::{MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetForLeaderEpochRequest};
 use ottla_client::{ApiError, ClientError, ErrorCode, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 
 use super::application::Application;
 use super::fault::failed;
@@ -95,7 +96,7 @@ pub(super) async fn learn_leaders(app: &Application, partitions: &[TopicPartitio
 }
 
 async fn ask_for_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), ClientError> {
-    let names: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
+    let names: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect_set();
     let topics: Vec<_> = names.into_iter().map(|name| MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }).collect();
     let request = MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
     let coordinator = app.cluster.coordinator(CoordinatorKind::Group, &app.id).await?;

@@ -16,6 +16,7 @@ use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::consumer::OffsetAndMetadata;
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::{ErrorCode, TopicPartition};
+use ottla_wire::internal::Collect;
 
 use super::application::{Application, Mode};
 use super::config::{OffsetReset, isolation_of};
@@ -37,7 +38,7 @@ type Listed = BTreeMap<TopicPartition, i64>;
 
 /// Returns the metadata of the topics that tasks read, and notes their numbers of partitions.
 pub(super) async fn topics(app: &Application, global: bool, must_be_fresh: bool) -> Result<Metadata, StreamsError> {
-    let mut names: Vec<String> = app.topics(global).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect();
+    let mut names: Vec<String> = app.topics(global).collect_set().into_iter().map(str::to_owned).collect();
     names.extend(if global { Vec::new() } else { app.patterns.topics() });
     if must_be_fresh {
         // A failure shows again below.
@@ -73,7 +74,7 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
         let widest = subtopology.inputs.iter().filter_map(|input| partitions.get(&input.name).copied()).max().unwrap_or(1);
         for group in &subtopology.copartitioned {
             let joined = || group.iter().map(|input| &subtopology.inputs[*input]);
-            let counts: BTreeSet<usize> = joined().filter_map(|input| partitions.get(&input.name).copied()).collect();
+            let counts: BTreeSet<usize> = joined().filter_map(|input| partitions.get(&input.name).copied()).collect_set();
             if counts.len() > 1 {
                 let names: Vec<&str> = joined().map(|input| input.name.as_str()).collect();
                 return Err(StreamsError::Cluster(format!("the joined topics {} need the same number of partitions", names.join(", "))));

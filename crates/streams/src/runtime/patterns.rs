@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::protocol::messages::streams_group_heartbeat_request::Topology;
+use ottla_wire::internal::{Collect, SharedSort};
 use tokio::time::{sleep, timeout};
 
 use super::application::{Application, Mode};
@@ -120,7 +121,7 @@ pub(super) fn group_topology(app: &Application) -> Topology {
         let matched = found.matched.iter().filter(|(_, (id, _))| id.to_string() == subtopology.subtopology_id);
         subtopology.source_topics.retain(|topic| description.patterns().all(|(input, _)| description.pattern_name(input) != topic));
         subtopology.source_topics.extend(matched.map(|(topic, _)| topic.clone()));
-        subtopology.source_topics.sort();
+        subtopology.source_topics.shared_sort();
         for topic in subtopology.repartition_source_topics.iter_mut().filter(|topic| topic.partitions == 0) {
             topic.partitions = existing(&topic.name).or(computed.get(&topic.name).copied()).unwrap_or(0) as i32;
         }
@@ -158,7 +159,7 @@ pub(super) async fn wait_for_others(app: &Application, theirs: BTreeSet<String>)
         return false;
     }
     app.patterns.look_soon();
-    let ours: BTreeSet<String> = group_topology(app).subtopologies.into_iter().flat_map(|part| part.source_topics).collect();
+    let ours: BTreeSet<String> = group_topology(app).subtopologies.into_iter().flat_map(|part| part.source_topics).collect_set();
     if ours == theirs || !ours.symmetric_difference(&theirs).all(|topic| app.description().is_matched(topic)) {
         // The others may have replaced the group since it refused this member.
         return !app.patterns.was_refused.swap(true, Ordering::SeqCst);

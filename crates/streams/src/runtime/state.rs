@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use redb::ReadableTable;
 
 use super::directory::Claim;
@@ -94,15 +95,11 @@ impl TaskState {
     }
 
     fn disk(&self) -> MutexGuard<'_, Disk> {
-        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
+        self.disk.lock()
     }
 
     fn rows(&self) -> RwLockReadGuard<'_, Vec<Rows>> {
-        self.rows.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn rows_mut(&self) -> RwLockWriteGuard<'_, Vec<Rows>> {
-        self.rows.write().unwrap_or_else(PoisonError::into_inner)
+        self.rows.read()
     }
 
     /// Runs work on the file. redb may panic on a damaged page, and a task would take that for the
@@ -116,7 +113,7 @@ impl TaskState {
     /// Deletes all rows and checkpoints.
     pub(super) fn clear(&self) -> Result<(), StreamsError> {
         let mut disk = self.disk();
-        self.rows_mut().fill_with(Rows::default);
+        self.rows.write().fill_with(Rows::default);
         (disk.checkpoints, disk.recent_bytes, disk.unsynced) = (Checkpoints::new(), 0, 0);
         let file = disk.file.take();
         drop(catch_unwind(AssertUnwindSafe(|| drop(file))));
@@ -127,7 +124,7 @@ impl TaskState {
     pub(super) fn close(&self) -> Result<(), StreamsError> {
         self.end_term();
         let synced = self.sync(Duration::ZERO);
-        self.rows_mut().fill_with(Rows::default);
+        self.rows.write().fill_with(Rows::default);
         self.disk().file = None;
         synced
     }
@@ -154,7 +151,7 @@ impl TaskState {
         checkpoints: impl IntoIterator<Item = (String, Checkpoint)>,
     ) -> Result<(), StreamsError> {
         let mut disk = self.disk();
-        let mut rows = self.rows_mut();
+        let mut rows = self.rows.write();
         for StoreWrites { store, writes } in all {
             let rows = &mut rows[store];
             disk.unsynced += writes.len();
@@ -255,7 +252,7 @@ impl TaskState {
         let fresh = self.description.stores.iter().map(|store| Ok(Rows { recent: BTreeMap::new(), table: file.rows(&store.name)? }));
         let fresh = fresh.collect::<FileResult<_>>()?;
         // The old rows are freed after the lock.
-        let _old = std::mem::replace(&mut *self.rows_mut(), fresh);
+        let _old = std::mem::replace(&mut *self.rows.write(), fresh);
         Ok(())
     }
 

@@ -7,19 +7,21 @@
 //! Invariant: only a result is ever skipped, and never a changelog's record or a dead letter.
 //!
 //! Source: `StreamsProducer`, `RecordCollectorImpl`.
+#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 mod journal;
 mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use ottla_client::cluster::AutoCreate;
 use ottla_client::pool::Use;
 use ottla_client::{ClientConfig, ClientError, ErrorCode, Producer};
 use ottla_wire::common::inert;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
 
 use self::journal::{Entry, Fate, Journal};
@@ -122,7 +124,7 @@ impl Writer {
         let failures = Arc::<Mutex<Failures>>::default();
         let heard = Arc::clone(&failures);
         producer.set_failure_listener(Arc::new(move |tag, error| {
-            heard.lock().unwrap_or_else(PoisonError::into_inner).push((tag as usize, error));
+            heard.lock().push((tag as usize, error));
         }));
         if let Some(id) = &transactional_id {
             producer.init_transactions().await.map_err(|error| failed(format_args!("cannot use the transactional id {id}"), &error))?;
@@ -143,7 +145,7 @@ impl Writer {
     }
 
     fn failures(&self) -> MutexGuard<'_, Failures> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failures.lock()
     }
 
     /// Returns whether the open transaction should be committed to free memory.

@@ -1,8 +1,8 @@
 //! Reads the properties of a client from a file.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::properties::{self, PropertiesFile};
 
 use crate::connect_error::ConnectError;
@@ -19,7 +19,7 @@ pub fn read_properties(path: &str) -> Result<BTreeMap<String, String>, ConnectEr
 /// schema registry read the file.
 fn read_bytes(path: &str) -> std::io::Result<Vec<u8>> {
     static PIPES: Mutex<BTreeMap<String, Vec<u8>>> = Mutex::new(BTreeMap::new());
-    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut pipes = PIPES.lock();
     if let Some(bytes) = pipes.get(path) {
         return Ok(bytes.clone());
     }

@@ -1,8 +1,8 @@
 //! The question that a profile asks before its cluster is changed. It is asked once for each call.
 
 use std::io::{self, BufRead, Write};
-use std::sync::{Mutex, PoisonError};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::inert;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,11 +31,11 @@ impl Consent {
     /// Records that the user has agreed, either with `--yes` or by answering a question of the
     /// tool.
     pub(crate) fn give(&self) {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = State::Given;
+        *self.state.lock() = State::Given;
     }
 
     pub(crate) fn expect_question(&self) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if *state == State::Unasked {
             *state = State::Expected;
         }
@@ -43,13 +43,13 @@ impl Consent {
 
     /// Returns whether a question may still appear. A spinner would draw over it.
     pub(crate) fn may_ask(&self) -> bool {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) == State::Expected
+        *self.state.lock() == State::Expected
     }
 
     /// Asks the user, unless there is an answer already. Returns an error if the request must not
     /// be sent.
     pub(crate) fn ask(&self, profile: &str) -> Result<(), String> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if matches!(*state, State::Unasked | State::Expected) {
             if !self.can_ask {
                 return Err(format!("profile '{profile}' requires confirmation; add --yes to proceed"));

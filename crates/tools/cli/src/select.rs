@@ -6,6 +6,7 @@
 //! ([`to_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source: `TopicFilter.IncludeList`,
 //! `Topic.isInternal`.
 
+use ottla_wire::internal::SharedSort;
 use ottla_client::Admin;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -66,7 +67,7 @@ fn select_by(all: &[Candidate], wanted: &[String], exclude_internal: bool, rule:
         selection.by_pattern |= found.by_pattern && !names.is_empty();
         selection.names.extend(names.into_iter().map(|candidate| candidate.name.clone()));
     }
-    selection.names.sort();
+    selection.names.shared_sort();
     selection.names.dedup();
     Ok(selection)
 }

@@ -17,10 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use ottla_wire::internal::Collect;
 use ottla_client::internal::{Reachability, UnreachableListeners, reachability};
 use ottla_client::{ClientError, Cluster};
 use ottla_wire::common::{inert, loggers};
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::args::Options;
 use super::connect_error::{self, ConnectError};
@@ -330,7 +330,7 @@ impl Session {
         self.secrets = named.map(|secret| (secret.clone(), secret_text::hide(&secret))).collect();
         let logins = words.iter().flat_map(|word| secret_text::logins(word));
         self.secrets.extend(logins.map(|login| (login.to_owned(), format!("{}@", secret_text::HIDDEN))));
-        self.secrets.sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
+        self.secrets.shared_sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
     }
 
     /// Warns once if the arguments contain secrets.

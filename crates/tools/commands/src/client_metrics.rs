@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use ottla_wire::internal::SharedSort;
 use clap::Command;
 use serde_json::{Value, json};
 use ottla_cli::args::{self, Options, connection_args, flag, value};
@@ -196,7 +197,7 @@ fn subscription(name: &str) -> ConfigResource {
 async fn names(session: &Session, admin: &Admin) -> Result<Vec<String>, ClientError> {
     let listing = admin.list_config_resources(ConfigResourceType::ClientMetrics);
     let mut names: Vec<String> = session.with_progress("Listing", listing).await?.into_iter().map(|resource| resource.name).collect();
-    names.sort();
+    names.shared_sort();
     Ok(names)
 }
 
@@ -243,7 +244,7 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
             writeln!(session.out, "Client metrics configs for {} are:", resource.name)?;
         }
         let mut entries = described.remove(resource).unwrap_or_else(|| Ok(Vec::new()))?;
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
         let value = |name: &str| entries.iter().find(|entry| entry.name == name).and_then(|entry| entry.value.as_deref());
         match session.format() {
             Format::Plain => {

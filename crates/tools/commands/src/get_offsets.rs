@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Command;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use ottla_cli::args::{self, Options, connection_args, flag, listed, value};
 use ottla_client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
@@ -20,6 +19,7 @@ use ottla_cli::select::{self, Candidate};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, time};
+use ottla_wire::internal::{SharedSort, Collect};
 
 use crate::topic_partitions::{self, Partitions};
 
@@ -212,7 +212,7 @@ async fn matching(
             failures.push(Failure::new("no topic has such a partition").advise(format!("the last one is {}", most - 1)));
         }
     }
-    found.sort();
+    found.shared_sort();
     found.dedup();
     if session.compat() && found.is_empty() {
         return Err(Failure::new("Could not match any topic-partitions with the specified filters").into());
@@ -233,7 +233,7 @@ fn print(session: &mut Session, mut offsets: Vec<(TopicPartition, ListedOffset)>
     match session.format() {
         Format::Plain => {
             // Kafka sorts partitions by their text, so 10 comes before 2.
-            offsets.sort_by_key(|(partition, _)| partition.to_string());
+            offsets.shared_sort_by_key(|(partition, _)| partition.to_string());
             for (TopicPartition { topic, partition }, listed) in offsets.iter().filter(|(_, listed)| listed.offset >= 0) {
                 writeln!(session.out, "{topic}:{partition}:{}", listed.offset)?;
             }

@@ -82,6 +82,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
+use ottla_wire::internal::SharedSort;
 use clap::Command;
 
 // The tools reach these modules of other crates as `ottla_cli::args`, `ottla_client` and so on.
@@ -377,7 +378,7 @@ fn commands(others: &[OwnCommand]) -> Vec<(String, String)> {
     // The short commands with verbs have the names of tools.
     let shorts = short::SHORT_COMMANDS.iter().filter(|it| it.verbs.is_empty()).map(|it| (it.name(), it.about.to_owned()));
     let mut commands: Vec<(String, String)> = tools.chain(others).chain(shorts).collect();
-    commands.sort();
+    commands.shared_sort();
     commands
 }
 

@@ -11,7 +11,6 @@ use std::io::Write;
 
 use clap::Command;
 use indicatif::HumanBytes;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::brokers::Registered;
@@ -21,6 +20,7 @@ use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, print_json,
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, java_json};
+use ottla_wire::internal::{SharedSort, Collect};
 
 pub(crate) const TOOL: Tool = Tool { name: "kafka-log-dirs", parser: Parser::Jopt, command, run };
 
@@ -234,7 +234,7 @@ fn print_tables(session: &mut Session, brokers: &Brokers, topics: &BTreeSet<&str
     }
     let mut table = Table::new([text("TOPIC").cut(Cut::Middle), number("REPLICAS"), number("SIZE")]);
     let mut by_size: Vec<(&str, Total)> = by_topic.into_iter().collect();
-    by_size.sort_by_key(|(_, total)| -total.bytes);
+    by_size.shared_sort_by_key(|(_, total)| -total.bytes);
     for (topic, total) in by_size {
         table.row([TableCell::from(topic), total.replicas.into(), size(total.bytes).into()]);
     }

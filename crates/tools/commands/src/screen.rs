@@ -7,9 +7,10 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{MutexGuard, Once};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use crossterm::event::{self, KeyEvent};
 use crossterm::{cursor, execute, style, terminal};
 use rustix::event::{PollFd, PollFlags};
@@ -52,7 +53,7 @@ static READING: Mutex<()> = Mutex::new(());
 const READ_FOR: Duration = Duration::from_millis(200);
 
 fn state() -> MutexGuard<'static, State> {
-    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+    STATE.lock()
 }
 
 pub(crate) struct Screen {

@@ -6,6 +6,7 @@
 
 use std::io::{self, Write};
 
+use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number::fixed;
 
 /// A metric's value and its name, which contains the group and the tags as Kafka prints them.
@@ -23,7 +24,7 @@ impl Metric {
 
 /// Prints the metrics sorted by name.
 pub(crate) fn print(out: &mut dyn Write, mut metrics: Vec<Metric>) -> io::Result<()> {
-    metrics.sort_by(|a, b| a.name.cmp(&b.name));
+    metrics.shared_sort_by(|a, b| a.name.cmp(&b.name));
     let width = metrics.iter().map(|metric| metric.name.len()).max().unwrap_or_default();
     writeln!(out, "\n{:width$}   Value", "Metric Name")?;
     for Metric { name, value } in &metrics {

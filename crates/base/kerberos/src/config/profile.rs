@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_wire::internal::SharedSort;
 use ottla_wire::common::text;
 
 use crate::binary::read_file;
@@ -54,7 +55,7 @@ impl Profile {
         let entries = path.read_dir().map_err(unreadable)?.flatten();
         let mut files: Vec<PathBuf> =
             entries.filter(|entry| is_included(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect();
-        files.sort();
+        files.shared_sort();
         files.iter().filter(|file| file.is_file()).try_for_each(|file| self.read(file, depth + 1))
     }
 

@@ -4,8 +4,10 @@
 //! changes. It has no use for the PAC, and passes over it with all that is only "if relevant".
 
 use std::fmt;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::{Clock, SystemClock};
 
 use super::context::Context;
@@ -76,7 +78,7 @@ impl Acceptor {
         let flags = authenticator.checksum.as_ref().and_then(token::flags).ok_or_else(|| malformed("checksum"))?;
         let key = authenticator.subkey.as_ref().map_or_else(|| Ok(session_key.clone()), |subkey| self.permitted_key(subkey, client))?;
 
-        let mut replays = REPLAYS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replays = REPLAYS.lock();
         replays.admit(client, authenticator.time, &request.authenticator.cipher, now, self.config.clock_skew_secs)?;
         drop(replays);
 
@@ -111,7 +113,7 @@ impl Acceptor {
         let mut keys = self.keytab.keys(Some(self.principal.as_ref().unwrap_or(named)))?;
         keys.retain(|entry| entry.key.enctype() == enctype);
         // Like Java it tries other versions too, because ktpass often writes a wrong one.
-        keys.sort_by_key(|entry| Some(entry.version) != version);
+        keys.shared_sort_by_key(|entry| Some(entry.version) != version);
         for entry in keys.iter().take(MAX_KEYS_TRIED) {
             if let Some(plain) = request.ticket.open(&entry.key, Usage::Ticket) {
                 let unreadable =

@@ -9,6 +9,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_wire::internal::SharedSort;
+
 use super::net;
 use crate::binary::{Cursor, read_file};
 use crate::crypto::random;
@@ -72,7 +74,7 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
             found.push(((priority, Reverse(weight)), name(&mut data, message)?, port));
         }
     }
-    found.sort_by_key(|(rank, ..)| *rank);
+    found.shared_sort_by_key(|(rank, ..)| *rank);
     Some(found.into_iter().filter(|(_, host, _)| !host.is_empty()).map(|(_, host, port)| (host, port)).collect())
 }
 

@@ -1,5 +1,7 @@
 //! The long-term secret with which a client proves itself to its KDC.
 
+use ottla_wire::internal::SharedSort;
+
 use crate::crypto::{Enctype, Key};
 use crate::error::{Error, Kind};
 use crate::keytab::Entry;
@@ -19,7 +21,7 @@ impl Secret<'_> {
         let Secret::Keys(keys, keytab) = self else { return Ok(allowed) };
         let newest = |enctype: Enctype| keys.iter().find(|entry| entry.key.enctype() == enctype).map(|entry| entry.version);
         allowed.retain(|enctype| newest(*enctype).is_some());
-        allowed.sort_by_key(|enctype| std::cmp::Reverse(newest(*enctype)));
+        allowed.shared_sort_by_key(|enctype| std::cmp::Reverse(newest(*enctype)));
         if allowed.is_empty() {
             return Err(Error::new(format!("{keytab} has no key of a type that krb5.conf allows; widen default_tkt_enctypes")));
         }

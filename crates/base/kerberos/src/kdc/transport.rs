@@ -6,9 +6,10 @@
 use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
@@ -63,14 +64,10 @@ impl Transport {
         Transport { config, name_servers: Box::new(dns::name_servers), last: Mutex::default() }
     }
 
-    fn last(&self) -> MutexGuard<'_, HashMap<String, Last>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns a KDC's reply or its error message.
     pub(crate) async fn send(&self, realm: &str, request: &[u8]) -> Result<Vec<u8>, Error> {
         let is_short = request.len() <= self.config.udp_preference_limit;
-        let last = self.last().get(realm).cloned();
+        let last = self.last.lock().get(realm).cloned();
         let proven = match last {
             Some(Last::Failed(at, error)) if at.elapsed() < FAILURE_LASTS => return Err(error),
             Some(Last::AnsweredBy(Step::Ask(address, _))) if !is_short => Some(Step::Ask(address, Protocol::Tcp)),
@@ -84,7 +81,7 @@ impl Transport {
         };
         let last =
             result.as_ref().map_or_else(|error| Last::Failed(Instant::now(), error.clone()), |(step, _)| Last::AnsweredBy(step.clone()));
-        self.last().insert(realm.to_owned(), last);
+        self.last.lock().insert(realm.to_owned(), last);
         result.map(|(_, answer)| answer)
     }
 

@@ -7,9 +7,10 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::task::JoinSet;
 
@@ -131,7 +132,7 @@ impl Login {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     fn ticket<'a>(&'a self, purpose: &'a Purpose) -> Pending<'a, Credential> {

@@ -20,6 +20,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use ottla_wire::internal::Collect;
 use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
@@ -152,7 +153,7 @@ impl Store for Cloud {
         // Some programs store an empty object for each folder, and `object_store` cuts off its slash.
         if objects.iter().any(|object| object.size == 0) {
             let parents = objects.iter().flat_map(|object| object.key.match_indices('/').map(move |(end, _)| &object.key[..end]));
-            let folders: BTreeSet<String> = parents.collect::<BTreeSet<&str>>().into_iter().map(str::to_owned).collect();
+            let folders: BTreeSet<String> = parents.collect::<BTreeSet<&str>>().into_iter().map(str::to_owned).collect_set();
             objects.retain(|object| object.size > 0 || !folders.contains(&object.key));
         }
         // For Azure, `object_store` leaves out the object whose key is the prefix itself.

@@ -3,13 +3,11 @@
 //! To encrypt a part and write it to a socket takes milliseconds. On a broker's own threads, the
 //! requests of its clients would wait for that.
 
-use std::sync::Mutex;
-
+use ottla_wire::internal::sync::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinSet;
 
 use crate::error::{Result, unavailable};
-use crate::lock;
 
 const CORES_PER_THREAD: usize = 4;
 
@@ -22,7 +20,7 @@ pub(super) async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Sen
 
 fn handle() -> Result<Handle> {
     static RUNTIME: Mutex<Option<Runtime>> = Mutex::new(None);
-    let mut runtime = lock(&RUNTIME);
+    let mut runtime = RUNTIME.lock();
     if let Some(runtime) = &*runtime {
         return Ok(runtime.handle().clone());
     }

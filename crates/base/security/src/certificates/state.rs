@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use ottla_wire::internal::Collect;
 use ring::rand::{self, SystemRandom};
 use serde_json::{Value, json};
 
@@ -74,7 +75,7 @@ impl State {
         let json = json!({
             "hosts": self.hosts,
             "advertisedHost": self.advertised_host,
-            "passwords": self.passwords.iter().map(|(user, password)| (user, password.expose())).collect::<BTreeMap<_, _>>(),
+            "passwords": self.passwords.iter().map(|(user, password)| (user, password.expose())).collect_map(),
             "nodePassword": self.node_password.expose(),
             "certificate": self.authority.certificate(),
             "key": self.authority.0.key.expose(),

@@ -9,9 +9,10 @@
 use std::io::ErrorKind;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::text;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
@@ -75,12 +76,12 @@ impl Runner {
         let mut run = self.join_or_start(words)?;
         let ended = run.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone());
         let (_, output) = ended.ok_or_else(|| format!("cannot wait for {}", name(words)))?;
-        output.inspect(|_| *lock(&self.taken) = Some(run))
+        output.inspect(|_| *self.taken.lock() = Some(run))
     }
 
     fn join_or_start(&self, words: &[String]) -> Result<Run, String> {
         check_allowed()?;
-        let (mut runs, taken) = (lock(&RUNS), lock(&self.taken));
+        let (mut runs, taken) = (RUNS.lock(), self.taken.lock());
         runs.retain(|(_, run)| {
             let is_recent = run.borrow().as_ref().is_none_or(|(ended_at, _)| ended_at.elapsed() < SHARE_FOR);
             is_recent && !taken.as_ref().is_some_and(|taken| taken.same_channel(run))
@@ -186,6 +187,3 @@ fn last_line(errors: &str, output: &str, words: &[String]) -> Option<String> {
     Some(shown.collect())
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

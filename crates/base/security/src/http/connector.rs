@@ -6,10 +6,11 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use hyper::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
@@ -118,7 +119,7 @@ impl Connector {
     }
 
     fn tls(&self) -> Result<Arc<ClientTls>, HttpError> {
-        let mut tls = self.tls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tls = self.tls.lock();
         let ready = match tls.take() {
             Some(ready) => ready,
             None => Arc::new(ClientTls::new(&Settings::default()).map_err(|error| HttpErrorKind::Tls.because(error.0))?),

@@ -2,9 +2,10 @@
 //! after failures that may pass.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use hyper::{Method, Request, StatusCode, Uri, header};
 use ottla_wire::common::text;

@@ -2,9 +2,10 @@
 //!
 //! Differs: a Java client reads its stores once. This one notices when the files are replaced.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_wire::internal::sync::Mutex;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -83,7 +84,7 @@ impl ClientTls {
     }
 
     pub(super) fn config_at(&self, now: Instant) -> Arc<ClientConfig> {
-        let mut loaded = self.loaded();
+        let mut loaded = self.loaded.lock();
         if loaded.next_look.is_some_and(|next_look| now >= next_look) {
             loaded.refresh(&self.settings, now);
         }
@@ -95,20 +96,20 @@ impl ClientTls {
     /// If this client replaces another, it continues with the certificates of that one.
     #[doc(hidden)]
     pub fn leave_renewals_to_node(&self, predecessor: Option<&ClientTls>) -> Result<(), SettingError> {
-        self.loaded().next_look = None;
+        self.loaded.lock().next_look = None;
         predecessor.map_or(Ok(()), |predecessor| self.install(predecessor.material()))
     }
 
     pub(super) fn material(&self) -> Material {
-        self.loaded().material.clone()
+        self.loaded.lock().material.clone()
     }
 
     pub(super) fn install(&self, material: Material) -> Result<(), SettingError> {
-        self.loaded().install(material)
+        self.loaded.lock().install(material)
     }
 
     pub(super) fn config_for_any_host(&self) -> Arc<ClientConfig> {
-        self.build(&self.loaded(), false)
+        self.build(&self.loaded.lock(), false)
     }
 
     /// Describes the chain that a server has presented, the trusted authority above it, and this
@@ -119,7 +120,7 @@ impl ClientTls {
             subject: it.subject.text().to_owned(),
             not_after_ms: it.not_after * 1000,
         };
-        let loaded = self.loaded();
+        let loaded = self.loaded.lock();
         let chain: Vec<Certificate> = presented.iter().filter_map(|der| Certificate::parse(der)).collect();
         let issuers = loaded.trust.certificates.iter().filter(|trusted| chain.iter().any(|it| it.issuer.text() == trusted.subject.text()));
         let mut all: Vec<CertificateInfo> = chain.iter().map(|it| info("peer", it)).collect();
@@ -135,7 +136,7 @@ impl ClientTls {
 
     /// Returns the cause of an error, as a clause that follows `host:port: `.
     pub fn explain(&self, error: &rustls::Error) -> String {
-        explain(error, Side::Client, &self.loaded().material.keys.content, &self.protocols)
+        explain(error, Side::Client, &self.loaded.lock().material.keys.content, &self.protocols)
     }
 
     fn build(&self, loaded: &Loaded, checks_name: bool) -> Arc<ClientConfig> {
@@ -147,9 +148,6 @@ impl ClientTls {
         Arc::new(config)
     }
 
-    fn loaded(&self) -> MutexGuard<'_, Loaded> {
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 pub(super) fn checks_name(settings: &Settings) -> Result<bool, SettingError> {

@@ -9,8 +9,10 @@
 //!   public authority. It does not resume sessions either, so each connection proves its
 //!   certificate.
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::{NamedGroup, ServerConfig};
@@ -108,7 +110,7 @@ impl ServerTls {
     /// Reads the stores that `settings` name, and uses them for new connections if they have
     /// changed. Returns whether they have. After an error the previous stores stay in use.
     pub fn reload(&self, settings: &Settings) -> Result<bool, SettingError> {
-        let _reloading = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _reloading = self.reloading.lock();
         let Some(new) = self.load_changes(settings)? else { return Ok(false) };
         self.install(new, settings).map(|()| true)
     }
@@ -124,7 +126,7 @@ impl ServerTls {
         let lists = trust.into_iter().flat_map(|trust| &trust.revocations.lists);
         let lists = lists.filter_map(|list| Some(("crl", list.issuer.text(), list.next_update?)));
         let mut all: Vec<_> = own.chain(trusted).map(|(store, it)| (store, it.subject.text(), it.not_after)).chain(lists).collect();
-        all.sort_by_key(|(store, subject, end)| (*store == "crl", *store, *subject, -end));
+        all.shared_sort_by_key(|(store, subject, end)| (*store == "crl", *store, *subject, -end));
         all.dedup_by_key(|(store, subject, _)| (*store, *subject));
         all.into_iter()
             .map(|(store, subject, end)| CertificateInfo { store, subject: subject.to_owned(), not_after_ms: end * 1000 })
@@ -142,7 +144,7 @@ impl ServerTls {
     }
 
     fn loaded(&self) -> Arc<Loaded> {
-        Arc::clone(&self.loaded.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.loaded.read())
     }
 
     fn load_changes(&self, settings: &Settings) -> Result<Option<Material>, SettingError> {
@@ -175,7 +177,7 @@ impl ServerTls {
 
     pub(super) fn install(&self, new: Material, settings: &Settings) -> Result<(), SettingError> {
         let loaded = Arc::new(Loaded::new(settings, new, &self.protocols, self.client_auth)?);
-        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        *self.loaded.write() = loaded;
         Ok(())
     }
 }

@@ -10,6 +10,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use ottla_wire::internal::SharedSort;
 use ottla_wire::common::java_options::SystemProperty;
 use ottla_wire::common::text;
 use ring::digest::{Context, SHA256};
@@ -243,6 +244,6 @@ fn read_directory(path: &Path) -> io::Result<Vec<u8>> {
     if files.is_empty() {
         return Err(io::Error::other("it is a directory: name a file in it, or run openssl rehash on it"));
     }
-    files.sort();
+    files.shared_sort();
     files.iter().map(|file| Ok(text::decode(&read_file(file)?).into_owned())).collect::<io::Result<String>>().map(String::into_bytes)
 }

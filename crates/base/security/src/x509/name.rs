@@ -6,6 +6,8 @@
 
 use std::fmt;
 
+use ottla_wire::internal::SharedSort;
+
 use crate::ber::Value;
 
 const COMMON_NAME: &str = "2.5.4.3";
@@ -97,7 +99,7 @@ pub(super) fn parts(der: &[u8]) -> Option<Vec<Part>> {
     let mut parts = Vec::new();
     for part in Value::read(der)?.items()? {
         let mut part: Part = part.items()?.into_iter().map(attribute).collect::<Option<_>>()?;
-        part.sort();
+        part.shared_sort();
         parts.push(part);
     }
     Some(parts)

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::Collect;
+
 use super::certificate::Certificate;
 
 /// The object identifier 2.5.29.32.0.
@@ -19,7 +21,7 @@ pub(super) fn are_met(path: &[&Certificate]) -> bool {
     for (at, certificate) in path.iter().enumerate().rev() {
         let (policies, is_renewal) = (&certificate.extensions.policies, at > 0 && certificate.is_self_issued());
         let is_expected = |policy: &[u8]| expected.contains(policy) || expected.contains(ANY);
-        let mut held: BTreeSet<&[u8]> = policies.own.iter().map(Vec::as_slice).filter(|own| *own != ANY && is_expected(own)).collect();
+        let mut held: BTreeSet<&[u8]> = policies.own.iter().map(Vec::as_slice).filter(|own| *own != ANY && is_expected(own)).collect_set();
         if policies.own.iter().any(|own| own == ANY) && (until_no_any > 0 || is_renewal) {
             held.extend(expected.iter().copied());
         }

@@ -6,6 +6,7 @@
 
 use std::sync::OnceLock;
 
+use ottla_wire::internal::SharedSort;
 use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 use super::certificate::{Certificate, Signature, expired_on};
@@ -76,7 +77,7 @@ impl RevocationList {
             }
         }
         let mut serials: Vec<_> = parsed.iter_revoked_certificates().map(|entry| entry.serial().to_bytes_be()).collect();
-        serials.sort();
+        serials.shared_sort();
         Ok(RevocationList {
             issuer: Name::from_der(parsed.issuer().as_raw()).ok_or(DAMAGED)?,
             next_update: parsed.next_update().map(|time| time.timestamp()),

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::Collect;
 use ottla_security::secret::Secret;
 use serde_json::{Value, json};
 
@@ -39,7 +40,7 @@ fn list(value: &Value) -> Vec<String> {
 }
 
 fn map<T>(value: &Value, read: fn(&Value) -> T) -> BTreeMap<String, T> {
-    value.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), read(value))).collect()
+    value.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), read(value))).collect_map()
 }
 
 fn line(kind: &str, content: &Value) -> String {

@@ -14,9 +14,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use hyper::header::HeaderValue;
 use hyper::server::conn::http1;
@@ -40,7 +41,7 @@ use crate::routes::Rules;
 use crate::shares::Shares;
 use crate::streamed::Outgoing;
 use crate::throttle::Throttle;
-use crate::{lock, open_files};
+use crate::open_files;
 
 const MAX_HEAD_BYTES: usize = 64 << 10;
 /// Each may hold the head of a request.
@@ -259,7 +260,7 @@ impl Server {
         let service = || {
             service_fn(|request| {
                 client.has_asked.store(true, Ordering::Relaxed);
-                let (server, client, first) = (Arc::clone(&self), Arc::clone(&client), lock(&first).take());
+                let (server, client, first) = (Arc::clone(&self), Arc::clone(&client), first.lock().take());
                 async move {
                     let response = match first {
                         Some(admitted) => server.call(admitted).await,
@@ -276,11 +277,11 @@ impl Server {
             builder.half_close(!self.api.streams());
             let connection = builder.serve_connection(TokioIo::new(stream), service()).with_upgrades();
             self.drive(&client, pin!(connection), |connection| connection.graceful_shutdown()).await;
-            let Some(mut admitted) = lock(&client.upgrading).take() else { return };
+            let Some(mut admitted) = client.upgrading.lock().take() else { return };
             let upgrading = http2::upgraded(hyper::upgrade::on(&mut admitted.request));
             let Some(upgraded) = self.step(address, &client.seat, upgrading).await else { return };
             (stream, *admitted.request.version_mut()) = (upgraded, Version::HTTP_2);
-            *lock(&first) = Some(admitted);
+            *first.lock() = Some(admitted);
         }
         let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         builder.timer(TokioTimer::new()).max_header_list_size(MAX_HEAD_BYTES as u32);

@@ -20,7 +20,7 @@ use crate::logins::Unwelcome;
 use crate::routes::{CHANGES, Effect, READS, Rules};
 use crate::shares::{Holder, Share};
 use crate::streamed::{Held, Upload};
-use crate::{endpoint, lock};
+use crate::endpoint;
 
 /// The server stops reading a refused body when nothing arrives for this long.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -125,7 +125,7 @@ impl Server {
         };
         let admitted = Admitted { request: Request::from_parts(head, body), effect: rules.effect, memory };
         if client.may_upgrade && admitted.request.version() == Version::HTTP_11 && http2::is_offered(admitted.request.headers()) {
-            *lock(&client.upgrading) = Some(admitted);
+            *client.upgrading.lock() = Some(admitted);
             let mut response = Response::default();
             *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));

@@ -6,13 +6,13 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::lock;
 use crate::shares::{Holder, Share};
 
 /// The time that a connection has for its first or next request, however full the server is. A
@@ -65,7 +65,7 @@ impl Seats {
         loop {
             let freed = self.freed.notified();
             {
-                let mut occupants = lock(&self.occupants);
+                let mut occupants = self.occupants.lock();
                 let is_full = occupants.by_number.len() >= self.limit;
                 if !is_full && occupants.strangers < self.for_strangers {
                     let (number, (must_leave, told)) = (occupants.next, watch::channel(false));
@@ -109,7 +109,7 @@ impl Seat {
     }
 
     fn with<T: Default>(&self, work: impl FnOnce(&mut Occupant) -> T) -> T {
-        lock(&self.seats.occupants).by_number.get_mut(&self.number).map(work).unwrap_or_default()
+        self.seats.occupants.lock().by_number.get_mut(&self.number).map(work).unwrap_or_default()
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -123,7 +123,7 @@ impl Seat {
     /// Begins a request. `admits` is set if the request has passed all guards, so that its
     /// connection is not a stranger's any more.
     pub(super) fn lease(self: &Arc<Self>, admits: bool, share: Option<Share>) -> Lease {
-        let Occupants { by_number, strangers, .. } = &mut *lock(&self.seats.occupants);
+        let Occupants { by_number, strangers, .. } = &mut *self.seats.occupants.lock();
         if let Some(own) = by_number.get_mut(&self.number) {
             own.requests += 1;
             if admits && !std::mem::replace(&mut own.is_admitted, true) {
@@ -149,7 +149,7 @@ impl Drop for Lease {
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        let mut occupants = lock(&self.seats.occupants);
+        let mut occupants = self.seats.occupants.lock();
         if occupants.by_number.remove(&self.number).is_some_and(|own| !own.is_admitted) {
             occupants.strangers -= 1;
         }

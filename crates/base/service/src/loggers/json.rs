@@ -71,8 +71,9 @@ impl<S: Subscriber> Layer<S> for Lines {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
 
+    use ottla_wire::internal::sync::Mutex;
     use tracing_subscriber::layer::SubscriberExt;
 
     use super::*;
@@ -81,7 +82,7 @@ mod tests {
 
     impl<S: Subscriber> Layer<S> for Caught {
         fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-            self.0.lock().expect("nobody panics").push(line(event));
+            self.0.lock().push(line(event));
         }
     }
 
@@ -92,7 +93,7 @@ mod tests {
         tracing::subscriber::with_default(subscriber, || {
             tracing::warn!(offset = 7, topic = "a\n\"b\"", ratio = 0.5, ok = true, "two\nlines of {}", 1);
         });
-        let lines = caught.lock().expect("nobody panics");
+        let lines = caught.lock();
         assert_eq!(lines.len(), 1);
         assert_eq!(lines[0].matches('\n').count(), 1);
         let found: Value = serde_json::from_str(&lines[0]).expect("an object");

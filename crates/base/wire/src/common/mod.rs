@@ -32,7 +32,9 @@ pub mod properties;
 pub mod random;
 pub mod scram;
 #[doc(hidden)]
+pub(crate) mod sort;
 pub mod suggest;
+pub(crate) mod sync;
 pub mod text;
 pub mod topic_name;
 pub mod topic_partition;

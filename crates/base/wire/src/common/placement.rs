@@ -4,6 +4,7 @@
 //!
 //! Source: Kafka's `StripedReplicaPlacer`.
 
+use crate::common::sort::SharedSort;
 use super::random::Random;
 
 /// A broker that may take replicas.
@@ -88,7 +89,7 @@ pub fn place(
              or some brokers have all their log directories cordoned."
         ));
     }
-    racks.sort_by(|a, b| a.name.cmp(&b.name));
+    racks.shared_sort_by(|a, b| a.name.cmp(&b.name));
     for rack in &mut racks {
         rack.unfenced.start(random);
         rack.fenced.start(random);

@@ -12,6 +12,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
+use crate::common::sort::SharedSort;
 use super::records::Records;
 use crate::common::file_slice::FileSlice;
 use crate::common::uuid::Uuid;
@@ -602,7 +603,7 @@ impl Writer {
             return self.uvarint(0);
         }
         let mut fields: Vec<&TaggedField> = known.iter().chain(unknown.as_slice()).collect();
-        fields.sort_by_key(|field| field.tag);
+        fields.shared_sort_by_key(|field| field.tag);
         self.uvarint(fields.len() as u32);
         for field in fields {
             self.uvarint(field.tag);

@@ -11,9 +11,9 @@ mod sticky;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
-use ottla_wire::common::topic_partition::TopicPartition;
 
 /// A built-in assignor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::{Assignment, Member, TopicRacks, is_rack_aware, no_partitions};
 
@@ -28,7 +28,7 @@ struct Topic<'a> {
 impl<'a> Topic<'a> {
     fn new(name: &'a str, racks: &'a [BTreeSet<String>], members: &'a [Member]) -> Topic<'a> {
         let mut members: Vec<&Member> = members.iter().filter(|member| member.topics.iter().any(|topic| topic == name)).collect();
-        members.sort_by_key(|member| member.order());
+        members.shared_sort_by_key(|member| member.order());
         let member_racks: BTreeSet<&str> = members.iter().filter_map(|member| member.rack.as_deref()).collect_set();
         Topic {
             name,
@@ -102,7 +102,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
         topic.take_ranges(false, &mut assignment);
     }
     if rack_aware {
-        assignment.values_mut().for_each(|list| list.sort());
+        assignment.values_mut().for_each(|list| list.shared_sort());
     }
     assignment
 }

@@ -4,13 +4,14 @@
 //! Source: `RoundRobinAssignor`.
 
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::SharedSort;
 
 use super::{Assignment, Member, TopicRacks, no_partitions};
 
 pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
     let mut assignment = no_partitions(members);
     let mut order: Vec<&Member> = members.iter().collect();
-    order.sort_by_key(|member| member.order());
+    order.shared_sort_by_key(|member| member.order());
     let mut next = 0;
     for (topic, racks) in topics {
         // The caller has removed topics without subscribers, so this never happens.

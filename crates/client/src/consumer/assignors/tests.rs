@@ -1,8 +1,10 @@
 //! Cases from Kafka's own assignors: random groups, with several rebalances in a row for the sticky
 //! assignors.
 
-use super::*;
+use ottla_wire::internal::SharedSort;
 use serde_json::Value;
+
+use super::*;
 
 const CASES: &str = include_str!("../../../../../tests/golden/assignors/cases.jsonl");
 
@@ -45,7 +47,7 @@ fn assignments_are_those_of_kafka() {
         });
         let members: Vec<Member> = case["members"].as_array().expect("members").iter().map(|it| member(it, assignor)).collect();
         let mut assignment = assignor.assign(&topics.collect(), &members);
-        assignment.values_mut().for_each(|list| list.sort());
+        assignment.values_mut().for_each(|list| list.shared_sort());
         let expected: Assignment =
             case["assignment"].as_object().expect("assignment").iter().map(|(id, list)| (id.clone(), partitions(list))).collect();
         assert_eq!(assignment, expected, "line {}: {text}", line + 1);

@@ -10,12 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Notify;
-use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::{Asked, Driver};
 use crate::admin::IsolationLevel;
@@ -216,7 +217,7 @@ pub(super) async fn fetch(
         };
         (asked.partition.clone(), wanted)
     });
-    let wanted: BTreeMap<TopicPartition, Wanted> = wanted.collect();
+    let wanted: BTreeMap<TopicPartition, Wanted> = wanted.collect_map();
     let by_name = wanted.values().any(|wanted| wanted.topic_id.is_zero());
     let version = connection.version_up_to::<FetchRequest>(if by_name { LAST_BY_NAME } else { i16::MAX })?;
     let mut request = FetchRequest {

@@ -258,8 +258,8 @@ impl Member {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::protocol::messages::consumer_group_heartbeat_response;
     use super::*;
+    use ottla_wire::protocol::messages::consumer_group_heartbeat_response;
 
     const TOPIC: Uuid = Uuid::from_u128(7);
 

@@ -17,13 +17,13 @@ mod member;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_wire::internal::Collect;
-use tokio::task::JoinSet;
-use tokio::time::Instant;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use self::member::{Assignment, Member, Partitions, Profile, Wanted};
 use super::commits::Positions;

@@ -6,8 +6,8 @@
 use std::pin::Pin;
 
 use bytes::Bytes;
-use tokio::sync::Notify;
 use ottla_wire::protocol::messages::JoinGroupResponse;
+use tokio::sync::Notify;
 
 use super::Group;
 use crate::error::ClientError;

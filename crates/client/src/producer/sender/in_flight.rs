@@ -6,10 +6,10 @@ use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use tokio::sync::OwnedSemaphorePermit;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::messages::ProduceResponse;
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::conn::RequestError;
 use crate::producer::batch::Batch;

@@ -15,14 +15,14 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_wire::protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use ottla_wire::protocol::records::Records;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
 
 use self::in_flight::{InFlightRequests, Response, Sent};
 use super::Shared;

@@ -6,12 +6,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchView};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::produce_response::PartitionProduceResponse;
+use tokio::time::Instant;
 
 use super::in_flight::{Response, Sent};
 use super::{Sender, earlier};

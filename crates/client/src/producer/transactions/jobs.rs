@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use ottla_wire::common::topic_partition::TopicPartition;
 
 use crate::cluster::CoordinatorKind;
 use crate::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};

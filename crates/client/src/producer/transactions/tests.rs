@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use ottla_wire::protocol::messages::add_partitions_to_txn_response::{AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult};
 use ottla_wire::protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
-use ottla_wire::protocol::messages::{AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, TxnOffsetCommitResponse};
+use ottla_wire::protocol::messages::{
+    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, TxnOffsetCommitResponse,
+};
 
 use super::responses::{FIRST_PARTITIONS_PAUSE, FollowUp};
 use super::*;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::SharedSort;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, excerpt};
 use ottla_cli::output::{self, Format, MISSING, print_json};
@@ -71,7 +72,7 @@ pub async fn causes(queue: &mut Queue, skips_resent: bool) -> anyhow::Result<Vec
         }
     }
     let mut causes: Vec<Cause> = causes.into_values().collect();
-    causes.sort_by_key(|cause| std::cmp::Reverse(cause.count));
+    causes.shared_sort_by_key(|cause| std::cmp::Reverse(cause.count));
     Ok(causes)
 }
 

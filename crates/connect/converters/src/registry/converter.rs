@@ -80,7 +80,7 @@ struct Target {
 struct Writer {
     schema: ResolvedSchema,
     /// One for each Protobuf message that records have had, and one in all for the other formats.
-    plans: std::sync::Mutex<Plans>,
+    plans: ottla_wire::internal::sync::Mutex<Plans>,
     /// Only a record that may lack the path of its message needs it.
     parsed: OnceLock<Option<Arc<dyn ottla_schema::Schema>>>,
 }
@@ -192,7 +192,7 @@ impl RegistryConverter {
     }
 
     fn reader(&self, writer: &Writer, path: &[i32]) -> Result<Arc<dyn Plan>> {
-        let mut plans = writer.plans.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut plans = writer.plans.lock();
         if let Some(plan) = plans.get(path) {
             return plan.clone();
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::Collect;
 use anyhow::ensure;
 use ottla_connect_api::Properties;
 use ottla_connector_mirror::flow::Flow;
@@ -23,7 +24,7 @@ pub(super) fn refuse(edges: &[Edge<'_>], file: &Properties) -> anyhow::Result<()
 /// Keeps the flows from whose target the records can go on for ever.
 fn circle<'e, 'a>(mut edges: Vec<&'e Edge<'a>>) -> Vec<&'e Edge<'a>> {
     loop {
-        let (sources, count) = (edges.iter().map(|edge| edge.source).collect::<BTreeSet<_>>(), edges.len());
+        let (sources, count) = (edges.iter().map(|edge| edge.source).collect_set(), edges.len());
         edges.retain(|edge| sources.contains(edge.target));
         if edges.len() == count {
             return edges;
@@ -68,7 +69,7 @@ fn refuse_growing_names(edges: &[Edge<'_>]) -> anyhow::Result<()> {
 
 fn refuse_hidden_origins(edges: &[Edge<'_>]) -> anyhow::Result<()> {
     // Each expression stands for the topics that it selects.
-    for topic in edges.iter().flat_map(|edge| edge.flow.config.list("topics")).collect::<BTreeSet<_>>() {
+    for topic in edges.iter().flat_map(|edge| edge.flow.config.list("topics")).collect_set() {
         let has = |flow: &Flow, key| flow.config.list(key).contains(topic);
         let carries = |flow: &Flow| flow.selects_topic(topic) || (has(flow, "topics") && !has(flow, "topics.exclude"));
         let carrying = edges.iter().filter(|edge| edge.flow.hides_origin(topic) && carries(&edge.flow)).collect();

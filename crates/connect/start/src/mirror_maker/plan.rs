@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::Collect;
 use anyhow::{bail, ensure};
 use ottla_connect::{FlowSettings, is_rest_key, is_source_key};
 use ottla_connect_api::Properties;
@@ -77,7 +78,7 @@ impl Plan {
 impl<'a> File<'a> {
     fn new(properties: &'a Properties, like_kafka: bool) -> anyhow::Result<File<'a>> {
         let listed = properties.get("clusters").map_or("", String::as_str);
-        let clusters: BTreeSet<_> = listed.split(',').map(str::trim).filter(|alias| !alias.is_empty()).collect();
+        let clusters: BTreeSet<_> = listed.split(',').map(str::trim).filter(|alias| !alias.is_empty()).collect_set();
         ensure!((2..=MAX_CLUSTERS).contains(&clusters.len()), "clusters must list from 2 to {MAX_CLUSTERS} aliases, as in clusters=A,B");
         let mut file = File { properties, clusters: clusters.clone(), pairs: Vec::new() };
         let has_heartbeats = file.flag("emit.heartbeats.enabled")?.unwrap_or(like_kafka);

@@ -7,6 +7,7 @@ use ottla_connect_api::{Properties, Result};
 use ottla_connect_rest::Fit;
 use ottla_connect_rest::secrets::{HIDDEN, is_reference};
 use serde_json::Value;
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::adaptation::Adapted;
 use super::clients::{Clients, is_override};
@@ -54,7 +55,7 @@ fn offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Res
     let (mut infos, plugin) = (without_asking(worker, plugins, resolved)?, connector(plugins, &resolved.properties)?);
     let (definition, mut adapted) = ((plugin.config_def)(), Adapted::new(plugins, plugin, &resolved.properties).properties);
     // A reference in the place of a number must not keep the other keys from being checked.
-    let invalid: BTreeSet<String> = definition.problems(&adapted).into_iter().map(|problem| problem.key).collect();
+    let invalid: BTreeSet<String> = definition.problems(&adapted).into_iter().map(|problem| problem.key).collect_set();
     adapted.retain(|key, value| !(invalid.contains(key) && has_reference(value)));
     let problems = match (&plugin.factory, definition.parse(&adapted)) {
         (Factory::Source(make), Ok(config)) => make().problems(&config),
@@ -89,7 +90,7 @@ fn has_reference(value: &str) -> bool {
 
 /// Returns the names of the providers that the references in a config need.
 pub(crate) fn providers_in(config: &Properties) -> BTreeSet<&str> {
-    config.values().flat_map(|value| providers_of(value)).collect()
+    config.values().flat_map(|value| providers_of(value)).collect_set()
 }
 
 fn providers_of(value: &str) -> impl Iterator<Item = &str> {
@@ -111,7 +112,7 @@ impl Resolved {
 /// Says how a config that another cluster has stored would fare here.
 pub(crate) fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Fit {
     let mut lacking: Vec<String> = lacking_plugins(plugins, config).into_iter().map(|(_, class)| class).collect();
-    lacking.sort();
+    lacking.shared_sort();
     lacking.dedup();
     if !lacking.is_empty() {
         let note = |(new, old)| format!("{old} is an old name, which newer jars ignore; they read {new}.");

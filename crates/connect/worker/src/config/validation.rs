@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use ottla_resource_limits::polled_aside;
 use ottla_connect_api::internal::{Factory, PluginFacts};
 use ottla_connect_api::{ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Properties, Result};
@@ -173,7 +174,7 @@ impl<'a> Validation<'a> {
             let count = items(self.config, key).count();
             if count > MAX_ALIASES {
                 self.refuse(key, format!("{key} has {count} aliases, and may have {MAX_ALIASES}."));
-            } else if items(self.config, key).collect::<BTreeSet<_>>().len() < count {
+            } else if items(self.config, key).collect_set().len() < count {
                 self.refuse(key, format!("Invalid value {} for configuration {key}: Duplicate alias provided.", self.text(key)));
             }
         }

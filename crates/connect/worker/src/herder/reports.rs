@@ -3,8 +3,9 @@
 //! Source: the listener methods of `AbstractHerder`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_connect_api::Properties;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::sync::watch;
@@ -38,11 +39,7 @@ impl Reports {
     }
 
     pub(super) fn applied_secrets(&self) -> MutexGuard<'_, AppliedSecrets> {
-        self.applied_secrets.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn own(&self) -> MutexGuard<'_, BTreeMap<Job, Status>> {
-        self.own.lock().unwrap_or_else(PoisonError::into_inner)
+        self.applied_secrets.lock()
     }
 
     fn status(&self, state: State, trace: Option<String>, last_error: Option<LastError>) -> Status {
@@ -58,7 +55,7 @@ impl Reports {
             RunState::Stopped => State::Stopped,
             RunState::Failed => State::Failed,
         };
-        let (status, configs, mut own) = (self.status(state, report.trace, report.last_error), self.configs.snapshot(), self.own());
+        let (status, configs, mut own) = (self.status(state, report.trace, report.last_error), self.configs.snapshot(), self.own.lock());
         match state {
             State::Unassigned => own.remove(&job),
             _ => own.insert(job.clone(), status.clone()),
@@ -82,7 +79,7 @@ impl Reports {
 
     /// Shows a trouble of the herder's in the status of a job that runs here.
     pub(super) fn set_last_error(&self, job: &Job, message: String) {
-        if let Some(status) = self.own().get_mut(job) {
+        if let Some(status) = self.own.lock().get_mut(job) {
             status.last_error = Some(LastError { message, timestamp: SystemClock::new().now_ms() });
             self.statuses.put(StatusRecord::Job(job.clone(), Some(status.clone())));
         }
@@ -91,7 +88,7 @@ impl Reports {
     /// Writes again the statuses of this worker's jobs that a late write of another has replaced.
     pub(super) fn repair(&self) {
         let (configs, generation) = (self.configs.snapshot(), self.membership.borrow().generation);
-        for (job, status) in self.own().iter_mut().filter(|(job, _)| configs.revision_of(job).is_some()) {
+        for (job, status) in self.own.lock().iter_mut().filter(|(job, _)| configs.revision_of(job).is_some()) {
             if self.statuses.read().jobs.get(job) != Some(status) {
                 status.generation = generation;
                 self.statuses.put(StatusRecord::Job(job.clone(), Some(status.clone())));

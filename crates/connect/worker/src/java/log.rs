@@ -2,8 +2,9 @@
 //! without secrets.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tracing::{Level, debug, error, info, warn};
 
@@ -53,22 +54,18 @@ struct Redactors {
 pub(super) struct LogSecrets(Mutex<Redactors>);
 
 impl LogSecrets {
-    fn lock(&self) -> MutexGuard<'_, Redactors> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn add(&self, redactor: Redactor) {
-        let recent = &mut self.lock().recent;
+        let recent = &mut self.0.lock().recent;
         recent.push_front(redactor);
         recent.truncate(MAX_RECENT);
     }
 
     pub(super) fn set_stored(&self, stored: Vec<Redactor>) {
-        self.lock().stored = stored;
+        self.0.lock().stored = stored;
     }
 
     fn redact(&self, line: String) -> String {
-        let all = self.lock();
+        let all = self.0.lock();
         all.recent.iter().chain(&all.stored).fold(line, |line, redactor| redactor.redact(&line))
     }
 }

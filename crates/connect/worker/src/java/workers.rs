@@ -4,9 +4,11 @@
 //! [`Unavailable`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::sync::Mutex;
 use hyper::{Method, StatusCode};
 use ottla_connect_api::Properties;
 use ottla_connect_rest::encoded;
@@ -88,10 +90,6 @@ impl JavaWorkers {
         JavaWorkers { settings, link: watch::Sender::new(link), configs, memory, log_secrets, turns }
     }
 
-    fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn child(&self) -> Option<&ChildSettings> {
         if let JavaSettings::Child(child) = &self.settings { Some(child) } else { None }
     }
@@ -133,7 +131,7 @@ impl JavaWorkers {
     pub(super) fn set_link(&self, link: Link) {
         self.link.send_replace(link);
         // The next run may have other jars.
-        let mut memory = self.memory();
+        let mut memory = self.memory.lock();
         memory.passwords.clear();
         memory.is_silent = false;
     }
@@ -143,18 +141,18 @@ impl JavaWorkers {
     }
 
     pub(super) fn count_failure(&self) {
-        self.memory().failures += 1;
+        self.memory.lock().failures += 1;
     }
 
     /// Returns how often a child has ended by itself.
     pub(crate) fn failures(&self) -> u64 {
-        self.memory().failures
+        self.memory.lock().failures
     }
 
     /// Waits until no other request to this worker changes the connector with this name.
     pub(crate) async fn turn(&self, name: &str) -> OwnedMutexGuard<()> {
         let turn = {
-            let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut turns = self.turns.lock();
             turns.retain(|_, turn| turn.strong_count() > 0);
             let turn = turns.get(name).and_then(Weak::upgrade).unwrap_or_default();
             turns.insert(name.to_owned(), Arc::downgrade(&turn));
@@ -182,13 +180,13 @@ impl JavaWorkers {
     }
 
     async fn quickly<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
-        let is_silent = self.memory().is_silent;
+        let is_silent = self.memory.lock().is_silent;
         if is_silent { Err(silent()) } else { self.within_limit(reading).await }
     }
 
     async fn within_limit<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
         let answer = timeout(READ_LIMIT, reading).await;
-        self.memory().is_silent = answer.is_err();
+        self.memory.lock().is_silent = answer.is_err();
         answer.map_err(|_| silent())?
     }
 
@@ -196,7 +194,7 @@ impl JavaWorkers {
     pub(super) async fn poll(&self) -> Result<()> {
         let result = self.within_limit(self.ask_for_connectors()).await;
         if result.is_err() {
-            self.memory().passwords.clear();
+            self.memory.lock().passwords.clear();
         }
         if let (true, Ok(port)) = (result == Err(silent()), self.port()) {
             port.prefer_next();
@@ -208,18 +206,18 @@ impl JavaWorkers {
         let port = self.port()?;
         let mut connectors = listed_by(&port).await?;
         // A worker that starts lists only what it has read so far.
-        let has_all = self.memory().connectors.as_ref().is_some_and(|known| known.keys().all(|name| connectors.contains_key(name)));
+        let has_all = self.memory.lock().connectors.as_ref().is_some_and(|known| known.keys().all(|name| connectors.contains_key(name)));
         if !has_all {
             port.has_started().await?;
             connectors = listed_by(&port).await?;
         }
-        self.memory().connectors = Some(connectors);
+        self.memory.lock().connectors = Some(connectors);
         Ok(())
     }
 
     /// Notes what an answer says about a connector. `None` stands for one that does not exist.
     pub(crate) fn remember(&self, name: &str, info: Option<&Value>) {
-        if let Some(known) = &mut self.memory().connectors {
+        if let Some(known) = &mut self.memory.lock().connectors {
             match info.and_then(JavaConnector::of_info) {
                 Some(connector) => known.insert(name.to_owned(), connector),
                 None => known.remove(name),
@@ -228,7 +226,7 @@ impl JavaWorkers {
     }
 
     fn remembered(&self, name: &str) -> Option<JavaConnector> {
-        self.memory().connectors.as_ref()?.get(name).cloned()
+        self.memory.lock().connectors.as_ref()?.get(name).cloned()
     }
 
     async fn store(&self) -> Result<Arc<ConfigStore>> {
@@ -238,7 +236,7 @@ impl JavaWorkers {
 
     fn of_stored(&self, configs: &ConfigState, name: &str) -> Option<JavaConnector> {
         let (stored, target_state) = (configs.connectors.get(name)?, Some(configs.target_state(name)));
-        let kind = self.memory().connectors.as_ref().and_then(|known| known.get(name)).map_or("unknown", |known| known.kind);
+        let kind = self.memory.lock().connectors.as_ref().and_then(|known| known.get(name)).map_or("unknown", |known| known.kind);
         Some(JavaConnector { config: stored.config.clone(), task_count: stored.task_count(), kind, target_state })
     }
 
@@ -246,7 +244,7 @@ impl JavaWorkers {
     pub(crate) async fn connectors(&self) -> Result<Connectors> {
         if !self.is_child() {
             let asked = self.quickly(self.ask_for_connectors()).await;
-            return self.memory().connectors.clone().ok_or_else(|| asked.err().unwrap_or_else(silent));
+            return self.memory.lock().connectors.clone().ok_or_else(|| asked.err().unwrap_or_else(silent));
         }
         let store = self.store().await?;
         let _ = timeout(CATCH_UP, store.refresh()).await;
@@ -281,10 +279,10 @@ impl JavaWorkers {
     /// Returns all plugins, or while they cannot be read, those that there were last.
     pub(crate) async fn plugins(&self) -> Result<Value> {
         const TARGET: &str = "/connector-plugins?connectorsOnly=false";
-        let last = self.memory().plugins.clone();
+        let last = self.memory.lock().plugins.clone();
         let answer = if last.is_some() { self.read(TARGET).await } else { self.send(&Method::GET, TARGET, &Value::Null).await };
         match answer {
-            Ok((StatusCode::OK, plugins)) => Ok(self.memory().plugins.insert(plugins).clone()),
+            Ok((StatusCode::OK, plugins)) => Ok(self.memory.lock().plugins.insert(plugins).clone()),
             Ok((status, _)) => last.ok_or_else(|| Unavailable(format!("Java's worker answers with HTTP {status} when asked for plugins"))),
             Err(reason) => last.ok_or(reason),
         }
@@ -299,13 +297,13 @@ impl JavaWorkers {
 
     /// Returns the keys that a plugin declares as passwords, or `None` if Java does not tell.
     pub(super) async fn passwords(&self, class: &str) -> Option<BTreeSet<String>> {
-        if let Some(known) = self.memory().passwords.get(class) {
+        if let Some(known) = self.memory.lock().passwords.get(class) {
             return Some(known.clone());
         }
         let (StatusCode::OK, Value::Array(keys)) = self.read(&path_of_plugin(class)).await.ok()? else { return None };
         let passwords = keys.iter().filter(|key| key["type"] == "PASSWORD").filter_map(|key| key["name"].as_str());
-        let passwords: BTreeSet<String> = passwords.map(str::to_owned).collect();
-        self.memory().passwords.insert(class.to_owned(), passwords.clone());
+        let passwords: BTreeSet<String> = passwords.map(str::to_owned).collect_set();
+        self.memory.lock().passwords.insert(class.to_owned(), passwords.clone());
         Some(passwords)
     }
 }

@@ -4,8 +4,9 @@
 //! them. Source: `LoggingResource`, `Loggers`; KIP-495, KIP-976.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use hyper::{Response, StatusCode};
 use ottla_connect_rest::bodies;
@@ -40,7 +41,7 @@ const ALIASES: [(&str, &str); 12] = [
 static MODIFIED: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
 
 fn modified() -> MutexGuard<'static, BTreeMap<String, i64>> {
-    MODIFIED.lock().unwrap_or_else(PoisonError::into_inner)
+    MODIFIED.lock()
 }
 
 fn all(known: &[&str]) -> Map<String, Value> {

@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use ottla_wire::internal::SharedSort;
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_wire::common::clock::{Clock, SystemClock};
 
@@ -124,7 +125,7 @@ impl Samples {
                 let Some(counts) = own_counts else { continue };
                 let standing = counts.progress.standing();
                 let mut lags: Vec<_> = standing.lags().collect();
-                lags.sort_by_key(|(_, lag)| Reverse(*lag));
+                lags.shared_sort_by_key(|(_, lag)| Reverse(*lag));
                 for (partition, lag) in lags.into_iter().take(MAX_PARTITIONS) {
                     let labels = labels(&[connector, task, ("topic", &partition.topic), ("partition", &partition.partition.to_string())]);
                     self.partition_lags.push((labels, lag as f64));

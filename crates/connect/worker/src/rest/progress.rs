@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use hyper::Response;
@@ -27,7 +28,7 @@ pub(super) async fn of_cluster(herder: &Herder, worker_id: &str, peers: &Peers, 
     let mut parts = Vec::new();
     if call.flag("forward")?.is_none() {
         let tasks = herder.known_statuses().into_iter().flat_map(|info| info.tasks);
-        let workers: BTreeSet<String> = tasks.filter(|(_, it)| it.state != State::Unassigned).map(|(_, it)| it.worker_id).collect();
+        let workers: BTreeSet<String> = tasks.filter(|(_, it)| it.state != State::Unassigned).map(|(_, it)| it.worker_id).collect_set();
         let answers = join_all(workers.iter().filter(|other| *other != worker_id).map(|other| of_other(peers, other, call))).await;
         parts.extend(answers.into_iter().flatten());
     }

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::SharedSort;
 use ottla_client::ConsumerRecord;
 use ottla_connect_api::{ErrorKind, Result};
 use tokio::sync::watch;
@@ -86,7 +87,7 @@ impl Statuses {
             sums.entry(EntryKey { task: None, ..key.clone() }).and_modify(|sum| sum.add(entry.clone())).or_insert_with(|| entry.clone());
         }
         let mut entries = Vec::from_iter(sums);
-        entries.sort_by_key(|(_, entry)| Reverse(entry.first.timestamp));
+        entries.shared_sort_by_key(|(_, entry)| Reverse(entry.first.timestamp));
         entries
     }
 

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::Collect;
 use ottla_client::{Admin, ClientError, ErrorCode, Producer};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_wire::protocol::acls::AclOperation;
@@ -34,7 +35,7 @@ pub(super) fn cause(outcomes: &[Outcome]) -> Option<ConnectError> {
 /// Returns the topics among which one has denied the right to write.
 pub(super) fn suspects(outcomes: &[Outcome]) -> Vec<String> {
     let denied = refusals(outcomes).filter(|(_, error)| error.is(ErrorCode::TopicAuthorizationFailed));
-    denied.map(|(topic, _)| topic).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
+    denied.map(|(topic, _)| topic).collect_set().into_iter().map(str::to_owned).collect()
 }
 
 /// Fails while the brokers say that the producer may not write to one of these topics.

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
+use ottla_wire::internal::SharedSort;
 use ottla_client::ClientError;
 use ottla_client::producer::Delivery;
 use ottla_connect_api::{Offsets, Written};
@@ -58,7 +59,7 @@ impl Sent {
             }
             written.push(place);
         }
-        refusals.sort_by_key(|refusal| refusal.index);
+        refusals.shared_sort_by_key(|refusal| refusal.index);
         Outcome { records, written, refusals }
     }
 }

@@ -8,9 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 use ottla_connect_api::ErrorKind;
 use ottla_connect_api::internal::{Discrepancy, Ledger, SnapshotProgress, SnapshotRequest, Snapshots};
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -77,10 +79,6 @@ impl TaskLedger {
         Arc::new_cyclic(|this| TaskLedger { this: this.clone(), reporter, statuses, runtime, state, urgent, written })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn connector(&self) -> &str {
         self.reporter.subject.connector()
     }
@@ -113,7 +111,7 @@ impl TaskLedger {
             task: task_of(&self.reporter.subject),
         };
         let sighting = Sighting { offset: offset.map(ToString::to_string), timestamp: SystemClock::new().now_ms() };
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.known.len() >= MAX_ENTRIES && !state.known.contains_key(&key) {
             (key.table, key.column) = (OTHER_TABLES.to_owned(), None);
         }
@@ -145,7 +143,7 @@ impl TaskLedger {
 
     /// Waits until the new entries are stored. It precedes each commit of offsets.
     pub(super) async fn settle(&self) {
-        let awaited = std::mem::take(&mut self.lock().awaited);
+        let awaited = std::mem::take(&mut self.state.lock().awaited);
         if awaited > *self.written.borrow() {
             let _ = timeout(PATIENCE, self.written.subscribe().wait_for(|written| *written >= awaited)).await;
         }
@@ -154,7 +152,7 @@ impl TaskLedger {
     /// Stores the last counts too.
     pub(super) async fn flush(&self) {
         {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             if state.is_writing {
                 self.write_soon(&mut state, true);
             }
@@ -167,7 +165,7 @@ impl TaskLedger {
         loop {
             let _ = timeout(INTERVAL, self.urgent.notified()).await;
             let (unstored, number) = {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 state.writes += 1;
                 state.is_writing = !(state.unstored.entries.is_empty() && state.unstored.snapshots.is_empty());
                 (state.is_writing.then(|| std::mem::take(&mut state.unstored)), state.writes)
@@ -222,7 +220,7 @@ impl TaskLedger {
         }
         let is_over = |(id, snapshot): &(&String, &Snapshot)| snapshot.state.has_ended() && !unstored.snapshots.contains_key(*id);
         let mut ended: Vec<_> = snapshots.into_iter().flatten().filter(is_over).collect();
-        ended.sort_by_key(|(_, snapshot)| std::cmp::Reverse(snapshot.timestamp));
+        ended.shared_sort_by_key(|(_, snapshot)| std::cmp::Reverse(snapshot.timestamp));
         records.extend(ended.iter().skip(KEPT_SNAPSHOTS).map(|(id, _)| of_snapshot(id, None)));
         records
     }
@@ -246,7 +244,7 @@ impl Ledger for TaskLedger {
 impl Snapshots for TaskLedger {
     fn requests(&self) -> Vec<SnapshotRequest> {
         let Some(statuses) = &self.statuses else { return Vec::new() };
-        let (state, stored) = (self.lock(), statuses.read());
+        let (state, stored) = (self.state.lock(), statuses.read());
         let all = stored.snapshots.get(self.connector()).into_iter().flatten();
         let open = all.filter(|(id, snapshot)| !snapshot.is_signal && !snapshot.state.has_ended() && !state.ended.contains(*id));
         open.map(|(id, snapshot)| SnapshotRequest { id: id.clone(), table: snapshot.table.clone() }).collect()
@@ -271,7 +269,7 @@ impl Snapshots for TaskLedger {
             }
         };
         let Some(statuses) = &self.statuses else { return };
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let stored = statuses.read().snapshots.get(self.connector()).and_then(|all| Some(all.get(&request.id)?.state));
         if next.has_ended() {
             state.ended.insert(request.id.clone());

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::{Admin, Consumer};
 use tokio::task::JoinHandle;
@@ -37,7 +38,7 @@ impl Drop for LogEnds {
 }
 
 async fn look_up(consumer: &Consumer, counts: &Counts) -> bool {
-    let specs: BTreeMap<_, _> = counts.progress.lock().partitions.keys().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();
+    let specs: BTreeMap<_, _> = counts.progress.lock().partitions.keys().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect_map();
     if specs.is_empty() {
         return false;
     }

@@ -2,8 +2,9 @@
 //! each batch, never for each record.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_connect_api::{SinkOffsets, TopicPartition};
 use ottla_wire::common::clock::{Clock, SystemClock};
 
@@ -58,7 +59,7 @@ pub(crate) struct Progress(Mutex<Standing>);
 
 impl Progress {
     pub(super) fn lock(&self) -> MutexGuard<'_, Standing> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn standing(&self) -> Standing {

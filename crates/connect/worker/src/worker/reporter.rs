@@ -1,9 +1,10 @@
 //! Tells the log and the listener how one connector or task is doing, without its secrets.
 
 use std::fmt::{self, Display};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_connect_api::ConnectError;
 use ottla_connect_api::internal::GaugeSlot;
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -92,17 +93,13 @@ impl Reporter {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn set_redactor(&self, redactor: Redactor) {
-        self.lock().redactor = redactor;
+        self.state.lock().redactor = redactor;
     }
 
     /// Returns a message as others may see it.
     pub(super) fn shown(&self, message: &str) -> String {
-        let mut shown = self.lock().redactor.redact(message);
+        let mut shown = self.state.lock().redactor.redact(message);
         if shown.len() > MAX_MESSAGE {
             shown.truncate(shown.floor_char_boundary(MAX_MESSAGE));
             shown.push('…');
@@ -112,7 +109,7 @@ impl Reporter {
 
     /// Reports a state. `Unassigned` is the last one: a task that was given up says nothing more.
     pub(super) fn enter(&self, next: RunState) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.state == Some(next) || state.state == Some(RunState::Unassigned) {
             return;
         }
@@ -131,7 +128,7 @@ impl Reporter {
         self.counts.add(Count::Failures, 1);
         let message = self.shown(&error.to_string());
         tracing::error!("{} has failed: {message}{}{sequel}", self.subject, if sequel.is_empty() { "" } else { "; " });
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.state != Some(RunState::Unassigned) {
             let trace = format!("{}: {message}{}{sequel}", error.class(), if sequel.is_empty() { "" } else { "\n" });
             (state.state, state.trace, state.last_error) = (Some(RunState::Failed), Some(trace), Some(dated(message)));
@@ -149,7 +146,7 @@ impl Reporter {
     /// Reports the warnings about a config, unless an earlier run has.
     pub(super) fn warn_of_keys(self: &Arc<Self>, message: &str) {
         let message = self.shown(message);
-        if self.lock().about_keys.as_ref().is_some_and(|earlier| earlier.message == message) {
+        if self.state.lock().about_keys.as_ref().is_some_and(|earlier| earlier.message == message) {
             return;
         }
         tracing::warn!("{}: {message}", self.subject);
@@ -171,11 +168,11 @@ impl Reporter {
 
     /// Returns whether its first try, or the next one after a failure, has yet to succeed.
     pub(super) fn is_starting(&self) -> bool {
-        matches!(self.lock().state, None | Some(RunState::Failed))
+        matches!(self.state.lock().state, None | Some(RunState::Failed))
     }
 
     fn is_silent(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.state.is_none() && state.last_error.is_none()
     }
 
@@ -185,7 +182,7 @@ impl Reporter {
     }
 
     fn remember(self: &Arc<Self>, message: String, place: fn(&mut State) -> &mut Option<LastError>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if self.like_kafka || state.state == Some(RunState::Unassigned) {
             return;
         }
@@ -200,7 +197,7 @@ impl Reporter {
     async fn end_quiet(self: Arc<Self>) {
         loop {
             tokio::time::sleep(WARNING_INTERVAL).await;
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.is_quiet = std::mem::take(&mut state.has_waiting_warning) && state.state != Some(RunState::Unassigned);
             if !state.is_quiet {
                 return;

@@ -4,17 +4,17 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_resource_limits::{Job, Jobs};
 use ottla_client::{Admin, ClientKind};
-use ottla_connect_api::internal::Factory;
-use ottla_connect_api::internal::Gauges;
 use ottla_connect_api::{ConnectError, ErrorKind, JsonMap, Properties, Result};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
+use ottla_connect_api::internal::{Factory, Gauges};
 
 use super::control::{Control, Order};
 use super::counts::Counts;
@@ -83,13 +83,9 @@ impl Worker {
         &self.shared.plugins
     }
 
-    fn running(&self) -> MutexGuard<'_, BTreeMap<Subject, Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn task_counts(&self) -> BTreeMap<TaskId, Arc<Counts>> {
         let mut counts = BTreeMap::new();
-        for (subject, running) in self.running().iter() {
+        for (subject, running) in self.running.lock().iter() {
             if let Subject::Task(id) = subject {
                 counts.insert(id.clone(), Arc::clone(&running.reporter.counts));
             }
@@ -99,7 +95,7 @@ impl Worker {
 
     /// Returns the gauges of the connectors and tasks that have some, each with its connector's name.
     pub(crate) fn gauges(&self) -> Vec<(String, Arc<dyn Gauges>)> {
-        let running = self.running();
+        let running = self.running.lock();
         running.iter().filter_map(|(subject, it)| Some((subject.connector().to_owned(), Arc::clone(it.reporter.gauges.get()?)))).collect()
     }
 
@@ -128,7 +124,7 @@ impl Worker {
         target: TargetState,
         gate: Option<Arc<dyn SourceGate>>,
     ) {
-        self.running().entry(subject.clone()).or_insert_with(|| {
+        self.running.lock().entry(subject.clone()).or_insert_with(|| {
             let (shared, (orders, control)) = (self.shared.clone(), Control::new(target));
             let reporter = Reporter::new(subject, shared.listener.clone(), shared.config.like_kafka());
             let job = shared.jobs.job(reporter.subject.connector(), &connector_config);
@@ -155,7 +151,7 @@ impl Worker {
     /// Applies to one task, or without one to the connector itself.
     pub(crate) fn set_target_state(&self, connector: &str, task: Option<u32>, target: TargetState) {
         let subject = task.map_or_else(|| Subject::Connector(connector.to_owned()), |task| Subject::Task(TaskId::new(connector, task)));
-        if let Some(running) = self.running().get(&subject) {
+        if let Some(running) = self.running.lock().get(&subject) {
             running.orders.send_replace(Order::Have(target));
         }
     }
@@ -169,7 +165,7 @@ impl Worker {
     }
 
     pub(crate) async fn stop(&self) {
-        let all = self.running().keys().cloned().collect();
+        let all = self.running.lock().keys().cloned().collect();
         self.stop_all(all).await;
     }
 
@@ -178,7 +174,7 @@ impl Worker {
     async fn stop_all(&self, subjects: Vec<Subject>) {
         let grace = self.shared.config.values().millis("task.shutdown.graceful.timeout.ms").min(LONGEST_GRACE);
         let now = Instant::now();
-        let stopping: Vec<Running> = subjects.iter().filter_map(|subject| self.running().remove(subject)).collect();
+        let stopping: Vec<Running> = subjects.iter().filter_map(|subject| self.running.lock().remove(subject)).collect();
         for running in &stopping {
             running.orders.send_replace(Order::End(now + grace / 2));
         }

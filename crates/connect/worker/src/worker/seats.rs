@@ -2,8 +2,9 @@
 //! they count together.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_resource_limits::files_for_jobs;
 use tokio::sync::Notify;
 
@@ -27,7 +28,7 @@ struct Taken {
 }
 
 fn taken() -> MutexGuard<'static, Taken> {
-    TAKEN.lock().unwrap_or_else(PoisonError::into_inner)
+    TAKEN.lock()
 }
 
 pub(super) struct Seats {

@@ -15,6 +15,7 @@ use ottla_connect_api::{
 };
 use ottla_connector_kit::bad_records::{OnBadRecord, Stops, null_value, skipped_tombstone};
 use ottla_connector_kit::time_slice;
+use ottla_wire::internal::SharedSort;
 
 use super::format::{Format, is_same_schema};
 use super::layout::Layout;
@@ -201,7 +202,7 @@ impl SinkTask for ObjectTask {
         let began = Instant::now();
         let mut due: Vec<_> =
             self.open.iter().filter(|(_, open)| open.due_ms <= now_ms).map(|(key, open)| (open.due_ms, key.clone())).collect();
-        due.sort();
+        due.shared_sort();
         for (_, partition) in &due {
             self.cut(partition).await?;
             // A schedule makes all partitions due at once. The next call cuts the others.

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use ottla_connect_api::internal::SnapshotRequest;
 use ottla_wire::common::pattern::Pattern;
+use ottla_wire::internal::SharedSort;
 
 use super::queue::{Condition, Job, Order};
 use crate::filter::{TableId, unquoted};
@@ -107,7 +108,7 @@ fn find<'a, 'b>(wanted: &str, is_signal: bool, tables: &'a [Named<'b>]) -> Resul
     }
     let bare = plain.rsplit('.').next().unwrap_or_default().to_lowercase();
     let mut others = all(&|_| true);
-    others.sort_by_key(|(name, _)| !name.to_lowercase().contains(&bare));
+    others.shared_sort_by_key(|(name, _)| !name.to_lowercase().contains(&bare));
     Err(match others.is_empty() {
         true => "the connector captures no table: check table.include.list".to_owned(),
         false => format!("no captured table has that name: add it to table.include.list, or choose among {}", listed(&others)),

@@ -4,12 +4,13 @@
 //! behind a migration that has rewritten every row without an event.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use ottla_connect_api::internal::{SnapshotProgress, SnapshotRequest, Snapshots as Requests};
 use ottla_connect_api::{Config, ConnectError, Context, JsonMap, Offsets, Record, Result, Schema, SourceBatch, Type, Value, async_trait};
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::sync::Mutex;
 
 use super::*;
 use crate::{Change, Column, Events, Flavor, Snapshot, Source, Table, TableId, config_def};
@@ -79,7 +80,7 @@ struct World(Arc<Mutex<Database>>);
 
 impl World {
     fn lock(&self) -> MutexGuard<'_, Database> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     /// Lets some of the simulation's steps pass, and sometimes fails.

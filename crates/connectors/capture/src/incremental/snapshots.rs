@@ -1,11 +1,12 @@
 //! The queue as a running task has it: what fills it, and what the worker hears of it.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use ottla_connect_api::internal::{SnapshotProgress, SnapshotRequest};
 use ottla_connect_api::{Config, ConnectError, Context, JsonMap, Offsets, Result, SourceBatch};
 use ottla_wire::common::inert;
+use ottla_wire::internal::sync::Mutex;
 use serde_json::Value as Json;
 
 use super::config::{has_channel, signal_topic};
@@ -105,7 +106,7 @@ impl Snapshots {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     pub(super) fn config(&self) -> &Config {

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 
 use hyper::HeaderMap;
 use hyper::header::{ACCEPT, CONTENT_TYPE};
+use ottla_wire::internal::SharedSort;
 use percent_encoding::percent_decode_str;
 
 /// A shorter text is hardly a token, and may be a part of any word.
@@ -36,7 +37,7 @@ pub(super) fn without_request(body: String, url: &str, headers: &HeaderMap) -> S
     }
     secrets.retain(|secret| secret.len() >= MIN_SECRET_BYTES);
     let mut secrets: Vec<String> = secrets.into_iter().flat_map(spellings).collect();
-    secrets.sort_by_key(|secret| Reverse(secret.len()));
+    secrets.shared_sort_by_key(|secret| Reverse(secret.len()));
     secrets.into_iter().fold(body, |body, secret| body.replace(&secret, "[hidden]"))
 }
 

@@ -7,6 +7,7 @@
 
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Result};
 use ottla_wire::common::pattern::Pattern;
+use ottla_wire::internal::SharedSort;
 
 use crate::database::table_kinds;
 use crate::dialect::{Dialect, TableId};
@@ -49,7 +50,7 @@ impl TableFilter {
             self.whitelist.iter().filter(|name| !entries.iter().any(|entry| names(name, entry))).map(TableId::to_string).collect();
         let mut ids: Vec<TableId> =
             entries.into_iter().map(|it| if self.qualifies { it.id } else { TableId::new(None, it.id.name()) }).collect();
-        ids.sort_by(|one, other| (one.name(), one).cmp(&(other.name(), other)));
+        ids.shared_sort_by(|one, other| (one.name(), one).cmp(&(other.name(), other)));
         ids.dedup();
         match ids.windows(2).find(|pair| pair[0].name() == pair[1].name()) {
             Some(pair) => Err(ConnectError::failed(format!(

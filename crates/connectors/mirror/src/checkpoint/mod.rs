@@ -20,6 +20,7 @@ use ottla_connect_api::{
     Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Properties, Result, SourceBatch, SourceConnector,
     SourceTask, TopicPartition, Written,
 };
+use ottla_wire::internal::Collect;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -64,7 +65,7 @@ impl Connector for MirrorCheckpoint {
             context.warn(&flow.failure(Side::Source, &format!("list the groups of the broker {broker}"), error).to_string());
         }
         let is_chosen = |it: &GroupListing| ["", "consumer", "streams"].contains(&it.protocol.as_str()) && flow.selects_group(&it.group_id);
-        let names: BTreeSet<String> = listed.groups.into_iter().filter(is_chosen).map(|group| group.group_id).collect();
+        let names: BTreeSet<String> = listed.groups.into_iter().filter(is_chosen).map(|group| group.group_id).collect_set();
         let mut groups = Vec::new();
         for group in names {
             // After an error the group stays, and its task reports what is wrong.
@@ -92,7 +93,8 @@ impl Connector for MirrorCheckpoint {
 impl SourceConnector for MirrorCheckpoint {
     async fn start_task(&self, config: &Config, context: Context, _offsets: Offsets) -> Result<Box<dyn SourceTask>> {
         let flow = Flow::new(config, &context.admin)?;
-        let groups: BTreeSet<String> = config.originals().get(ASSIGNED).iter().flat_map(|all| all.split(',')).map(str::to_owned).collect();
+        let groups: BTreeSet<String> =
+            config.originals().get(ASSIGNED).iter().flat_map(|all| all.split(',')).map(str::to_owned).collect_set();
         let (topic, (sender, checkpoints), mut rounds) = (flow.checkpoints_topic(), mpsc::channel(1), JoinSet::new());
         let progress = Progress::of(&flow, &context, &groups);
         rounds.spawn(Rounds::start(flow, groups, context).await?.run(sender, Arc::clone(&progress)));

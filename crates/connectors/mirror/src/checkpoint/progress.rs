@@ -3,10 +3,11 @@
 //! Source: `MirrorCheckpointMetrics`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use ottla_connect_api::internal::{Gauge, Gauges, Report};
 use ottla_connect_api::{Context, TopicPartition};
+use ottla_wire::internal::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::flow::Flow;
@@ -41,20 +42,16 @@ impl Progress {
         context.gauges(|| Progress { aliases: flow.aliases(), groups: Mutex::new(groups.iter().map(new).collect()) })
     }
 
-    fn groups(&self) -> MutexGuard<'_, BTreeMap<String, Group>> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes a round that began then, and has had no error for this group.
     pub(super) fn note_round(&self, name: &str, began: Instant, untranslated: usize) {
-        if let Some(group) = self.groups().get_mut(name) {
+        if let Some(group) = self.groups.lock().get_mut(name) {
             (group.translated_at, group.untranslated) = (began, untranslated);
         }
     }
 
     /// Notes a checkpoint that the target has.
     pub(super) fn note_written(&self, name: &str, partition: TopicPartition, made_at: Instant) {
-        if let Some(group) = self.groups().get_mut(name) {
+        if let Some(group) = self.groups.lock().get_mut(name) {
             group.latencies.entry(partition).or_default().add(&Spread::of(made_at.elapsed().as_millis() as f64), Instant::now());
         }
     }
@@ -63,7 +60,7 @@ impl Progress {
 impl Gauges for Progress {
     fn read(&self, report: &mut Report<'_>) {
         let ([source, target], now) = (&self.aliases, Instant::now());
-        for (name, group) in self.groups().iter() {
+        for (name, group) in self.groups.lock().iter() {
             let of_group: [(&str, &str); 3] = [("source", source), ("target", target), ("group", name)];
             report(STALENESS, &of_group, (now - group.translated_at).as_millis() as f64);
             report(UNTRANSLATED, &of_group, group.untranslated as f64);

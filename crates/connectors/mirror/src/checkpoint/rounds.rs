@@ -13,6 +13,7 @@ use std::time::Duration;
 use ottla_client::admin::OffsetAndMetadata;
 use ottla_client::{Admin, ConsumerRecord};
 use ottla_connect_api::{Context, Result, TopicPartition};
+use ottla_wire::internal::Collect;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -167,10 +168,10 @@ impl Rounds {
         // The syncs are read after the offsets, so that they cover as many of them as possible.
         self.read_syncs().await?;
         let committed = || positions.iter().flat_map(|(_, offsets)| offsets);
-        let of_target: BTreeSet<_> = committed().map(|(partition, _)| self.flow.remote_partition(partition)).collect();
+        let of_target: BTreeSet<_> = committed().map(|(partition, _)| self.flow.remote_partition(partition)).collect_set();
         // A partition of the source that has no leader would hold up the round, so few are asked.
         let uncovered = committed().filter(|(partition, it)| !self.has_run_before(partition, it.offset));
-        let of_source: BTreeSet<_> = uncovered.map(|(partition, _)| partition.clone()).collect();
+        let of_source: BTreeSet<_> = uncovered.map(|(partition, _)| partition.clone()).collect_set();
         let (copies, originals) = (extents(&self.target, of_target).await, extents(&self.source, of_source).await);
         self.searches = [HashMap::new(), std::mem::take(&mut self.searches[0])];
         self.comparing_time = Duration::ZERO;

@@ -8,13 +8,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::{Admin, ClientConfig, ClientKind};
 use ottla_connect_api::internal::{Gauge, Gauges, Report};
 use ottla_connect_api::{Context, Result, TopicPartition};
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -157,12 +159,12 @@ impl Progress {
         let client = flow.client(Side::Source, ClientKind::Admin, &[], &[])?.with_call_timeout(WATCH_LIMIT);
         let mut watcher = JoinSet::new();
         watcher.spawn(watch_ends(Arc::downgrade(&progress), client, partitions.to_vec()));
-        *progress.watcher.lock().unwrap_or_else(PoisonError::into_inner) = watcher;
+        *progress.watcher.lock() = watcher;
         Ok(progress)
     }
 
     pub(super) fn lanes(&self) -> MutexGuard<'_, Vec<Lane>> {
-        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lanes.lock()
     }
 }
 
@@ -174,7 +176,7 @@ async fn watch_ends(progress: Weak<Progress>, client: ClientConfig, partitions: 
             Err(_) => sleep(WATCH_LIMIT).await,
         }
     };
-    let latest: BTreeMap<_, _> = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();
+    let latest: BTreeMap<_, _> = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect_map();
     loop {
         let asked_at = Instant::now();
         // The records that wait behind an open transaction are missing from the copy too.
@@ -238,11 +240,11 @@ impl Coverage {
     }
 
     fn expect_look(&self, due: Option<Instant>) {
-        *self.stalls_at.lock().unwrap_or_else(PoisonError::into_inner) = due.map(|due| due + STALL);
+        *self.stalls_at.lock() = due.map(|due| due + STALL);
     }
 
     fn has_stalled(&self, now: Instant) -> bool {
-        self.stalls_at.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|stalls_at| now >= stalls_at)
+        self.stalls_at.lock().is_some_and(|stalls_at| now >= stalls_at)
     }
 }
 

@@ -10,6 +10,7 @@ use ottla_client::admin::{
 };
 use ottla_client::{Admin, ClientConfig, ClientKind, ErrorCode};
 use ottla_connect_api::{ConnectError, Context, Result};
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use tracing::{info, warn};
 
@@ -64,7 +65,7 @@ impl<'a> Clusters<'a> {
         }
         // Clusters from one container image often have one id, but their topics have different
         // ones.
-        let of_target: BTreeMap<_, _> = self.list(Side::Target).await?.into_iter().map(|it| (it.name, it.topic_id)).collect();
+        let of_target: BTreeMap<_, _> = self.list(Side::Target).await?.into_iter().map(|it| (it.name, it.topic_id)).collect_map();
         if !all.iter().any(|topic| of_target.get(&topic.name) == Some(&topic.topic_id)) {
             return Ok(names);
         }
@@ -220,7 +221,7 @@ impl<'a> Clusters<'a> {
             Err(error) if error.is(ErrorCode::SecurityDisabled) => return Ok(()),
             result => result.map_err(|error| self.flow.failure(Side::Source, "read the ACLs", &error))?,
         };
-        let copies: BTreeSet<_> = bindings.into_iter().filter_map(|binding| copy_of(self.flow, binding)).collect();
+        let copies: BTreeSet<_> = bindings.into_iter().filter_map(|binding| copy_of(self.flow, binding)).collect_set();
         if copies.is_empty() {
             return Ok(());
         }

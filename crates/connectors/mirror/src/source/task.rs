@@ -20,6 +20,7 @@ use ottla_connect_api::{
     TopicPartition, Type, Value, Written,
 };
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::internal::Collect;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::progress::Progress;
@@ -302,7 +303,7 @@ impl Task {
     /// them.
     async fn note_positions(&mut self, offsets: &mut Offsets) -> Result<(), ConsumerError> {
         self.positions_due = Instant::now() + POSITIONS_PAUSE;
-        let busy: BTreeSet<usize> = self.in_flight.iter().flatten().map(|span| span.index).collect();
+        let busy: BTreeSet<usize> = self.in_flight.iter().flatten().map(|span| span.index).collect_set();
         for index in 0..self.partitions.len() {
             let id = &self.partitions[index].id;
             // A partition that has a lag also has a position, so this does not wait.

@@ -8,6 +8,7 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row, Value};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::TableId;
+use ottla_wire::internal::SharedSort;
 
 use super::config::Settings;
 use super::ddl::{Sql, folded};
@@ -184,7 +185,7 @@ impl Server {
         let sql = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES \
             WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED', 'SEQUENCE')";
         let mut tables: Vec<_> = self.pairs(sql).await?.iter().map(|(database, table)| facts.id(database, table)).collect();
-        tables.sort();
+        tables.shared_sort();
         Ok(tables)
     }
 

@@ -1,9 +1,8 @@
 //! The way from the running capture to the worker, and back.
 
-use std::sync::{Mutex, PoisonError};
-
 use ottla_connect_api::{ConnectError, JsonMap, Offsets, Record, Result, SourceBatch};
 use ottla_connector_capture::incremental::Snapshots;
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use super::doubts;
@@ -43,14 +42,14 @@ impl Outlet {
             let mut offset = position.to_offset();
             offset.extend(self.doubts.clone().map(|text| (doubts::OFFSET_KEY.to_owned(), text.into())));
             batch.offsets.insert(self.partition.clone(), offset);
-            batch.offsets.extend(std::mem::take(&mut self.waiting.lock().unwrap_or_else(PoisonError::into_inner)));
+            batch.offsets.extend(std::mem::take(&mut self.waiting.lock()));
         }
         self.snapshots.attach(&mut batch);
         batch
     }
 
     pub(super) fn waiting(&mut self) -> &mut Offsets {
-        self.waiting.get_mut().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.get_mut()
     }
 
     /// Stores a position again, with the reason why the stream cannot continue it.

@@ -12,6 +12,7 @@ use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Record, Result, Value};
 use ottla_connector_capture::{Change, Events, Place, Snapshot, now_nanos};
 use ottla_wire::common::inert;
+use ottla_wire::internal::SharedSort;
 
 use super::catalog::{self, Listed, sql_name};
 use super::changes::Changes;
@@ -38,7 +39,7 @@ pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, ch
             tables.push((settings.filter.rank(&table.id)?, table));
         }
     }
-    tables.sort_by_key(|(rank, _)| *rank);
+    tables.shared_sort_by_key(|(rank, _)| *rank);
     let timeout = settings.config.integer("snapshot.lock.timeout.ms");
     // Older servers take only one statement at a time on a replication connection.
     session.query(&format!("SET lock_timeout = {timeout}")).await?;

@@ -5,6 +5,7 @@ use ottla_connect_api::{ConnectError, Field, Result, Schema, SchemaRef, Type, Va
 use ottla_connector_capture::types::Converted;
 use ottla_connector_capture::{Column, Events, Flavor, Reselect, Snapshot, Source, Table, TableId};
 use ottla_wire::common::inert;
+use ottla_wire::internal::SharedSort;
 
 use super::catalog::{Attribute, Types, sql_name};
 use super::kinds::{self, Forms, Kind};
@@ -154,7 +155,7 @@ impl Captured {
             columns.push(Column { name, schema, type_name, length: Some(length), scale: Some(scale) });
         }
         let mut key: Vec<usize> = (0..attributes.len()).filter(|&index| attributes[index].key_place.is_some()).collect();
-        key.sort_by_key(|&index| attributes[index].key_place);
+        key.shared_sort_by_key(|&index| attributes[index].key_place);
         let table = events.table(id, &columns, &key)?;
         if !table.has_chosen_key && key.iter().any(|&index| !attributes[index].is_required) {
             let problem = "its key is a unique index that allows nulls, so rows with a null share a key";

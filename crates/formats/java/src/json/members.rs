@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::ops::Deref;
 
+use ottla_wire::internal::SharedSort;
+
 use super::tree::Json;
 
 /// Up to so many members, comparing their names is quicker than hashing them.
@@ -77,7 +79,7 @@ impl<'a> Members<'a> {
 
     /// Sorts by name as Java does, which compares UTF-16 units.
     pub fn sort(&mut self) {
-        self.edit(|list| list.sort_by(|(one, _), (other, _)| crate::string::compare_text(one, other)));
+        self.edit(|list| list.shared_sort_by(|(one, _), (other, _)| crate::string::compare_text(one, other)));
     }
 }
 

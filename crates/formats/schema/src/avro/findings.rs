@@ -3,6 +3,8 @@
 //! Findings and places are shared, not copied, and get their words only at the end. Most are never
 //! reported, because another branch of a union fits.
 
+use ottla_wire::internal::SharedSort;
+
 use super::printer::{self, Style};
 use super::text::listed;
 use super::types::{Enum, Id, Kind, Node, Types};
@@ -208,7 +210,7 @@ fn upper(node: &Node) -> String {
 
 fn missing_symbols<'a>(reader: &'a Enum, writer: &'a Enum) -> Vec<&'a str> {
     let mut symbols: Vec<&str> = writer.symbols.difference(&reader.symbols).map(String::as_str).collect();
-    symbols.sort_by(|one, other| ottla_java::string::compare_text(one, other));
+    symbols.shared_sort_by(|one, other| ottla_java::string::compare_text(one, other));
     symbols
 }
 

@@ -2,6 +2,7 @@
 //! type of its field.
 
 use ottla_java::string::compare_text;
+use ottla_wire::internal::SharedSort;
 
 use super::logical::Logical;
 use super::syntax::{Json, Members};
@@ -25,7 +26,7 @@ pub(super) fn properties(properties: &Properties, leading: &[&str]) -> Result<Pr
         result.push((key.clone(), sorted(value)?));
     }
     let rank = |key: &str| leading.iter().position(|leader| *leader == key).unwrap_or(leading.len());
-    result.sort_by(|(one, _), (other, _)| rank(one).cmp(&rank(other)).then_with(|| compare_text(one, other)));
+    result.shared_sort_by(|(one, _), (other, _)| rank(one).cmp(&rank(other)).then_with(|| compare_text(one, other)));
     Ok(result)
 }
 

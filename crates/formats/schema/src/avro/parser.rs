@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
+use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number::parse_double;
 
 use super::defaults::DefaultCheck;
@@ -161,7 +162,7 @@ impl Parser {
                 return invalid(format!("the property {} has an integer of more than 64 bits", quoted(key)));
             }
             if node.logical.is_some() {
-                node.properties.sort_by_key(|(key, _)| key != "logicalType");
+                node.properties.shared_sort_by_key(|(key, _)| key != "logicalType");
             }
         }
         let id = self.add(node);

@@ -4,10 +4,11 @@
 //! the order of declarations never matter. Features matter only if a text names an edition. Confluent's
 //! registry refuses such texts, and its verdicts on all others must be kept.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use indexmap::IndexMap;
 use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::features::{Features, Presence};
 use super::names::{Definition, Names, Scope};
@@ -235,12 +236,11 @@ impl<'a> Comparison<'a> {
             return self.messages(place, &new.messages, &old.messages);
         }
         self.open.push(place.writer);
-        let [new_fields, old_fields] =
-            [new, old].map(|message| message.all_fields().map(|member| (member.0.number, member)).collect::<BTreeMap<_, _>>());
+        let [new_fields, old_fields] = [new, old].map(|message| message.all_fields().map(|member| (member.0.number, member)).collect_map());
         self.steps += new_fields.len() + old_fields.len();
         new.oneofs.iter().for_each(|oneof| self.oneof(place, oneof, &old_fields));
         let kept = kept_oneofs(new, &new_fields, &old_fields);
-        for number in new_fields.keys().chain(old_fields.keys()).collect::<BTreeSet<_>>() {
+        for number in new_fields.keys().chain(old_fields.keys()).collect_set() {
             match (new_fields.get(number), old_fields.get(number)) {
                 (Some(&new), Some(&(old, _))) => self.types(&place.at_field(new), [new.0, old], [&new.0.kind, &old.kind], false),
                 (Some(&new), None) => self.added(place, new),
@@ -299,7 +299,7 @@ impl<'a> Comparison<'a> {
             }
         }
         let mut independent: Vec<&Field> = free.values().chain(exclusive.values()).copied().collect();
-        independent.sort_by_key(|field| field.number);
+        independent.shared_sort_by_key(|field| field.number);
         if let [first, second, ..] = independent[..] {
             let change = if free.len() > 1 { Change::SeveralMovedToOneof } else { Change::MovedToOneof };
             let reason = format!("the writer can set both {} and {}, and the reader keeps only one of them", first.name, second.name);

@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::mem::take;
 
 use indexmap::IndexMap;
+use ottla_wire::internal::SharedSort;
 
 use super::names::{Names, Scope};
 use super::number;
@@ -22,7 +23,7 @@ pub(super) fn normalize(file: &File, names: &Names<'_>) -> Outcome<File> {
     let mut file = file.clone();
     file.syntax = file.syntax.filter(|&syntax| syntax != Syntax::Proto2);
     for imports in [&mut file.imports, &mut file.public_imports, &mut file.option_imports] {
-        imports.sort();
+        imports.shared_sort();
         imports.dedup();
     }
     normalizer.options(scope, &mut file.options)?;
@@ -98,7 +99,7 @@ impl<'a> Normalizer<'a> {
         for enumeration in enums {
             sort_reserved(&mut enumeration.reserved);
             self.options(scope, &mut enumeration.options)?;
-            enumeration.constants.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+            enumeration.constants.shared_sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
             enumeration.constants.iter_mut().try_for_each(|constant| self.options(scope, &mut constant.options))?;
         }
         Ok(())
@@ -115,18 +116,18 @@ impl<'a> Normalizer<'a> {
             self.fields(scope, &mut oneof.fields)?;
             self.groups(scope, &mut oneof.groups)?;
         }
-        message.oneofs.sort_by_key(|oneof| oneof.fields[0].number);
+        message.oneofs.shared_sort_by_key(|oneof| oneof.fields[0].number);
         for Extensions { spans, mut options } in take(&mut message.extensions) {
             self.options(scope, &mut options)?;
             let ranges = spans.iter().filter_map(Span::bounds).map(|(first, last)| Span::between(first, last));
             message.extensions.extend(ranges.map(|span| Extensions { spans: vec![span], options: options.clone() }));
         }
-        message.extensions.sort_by_key(|extensions| extensions.spans[0].bounds().map(|bounds| bounds.0));
+        message.extensions.shared_sort_by_key(|extensions| extensions.spans[0].bounds().map(|bounds| bounds.0));
         self.extends(scope, &mut message.extends)
     }
 
     fn groups(&mut self, scope: Scope, groups: &mut [Group]) -> Outcome {
-        groups.sort_by_key(|group| group.number);
+        groups.shared_sort_by_key(|group| group.number);
         groups.iter_mut().try_for_each(|group| self.fields(scope, &mut group.fields))
     }
 
@@ -144,7 +145,7 @@ impl<'a> Normalizer<'a> {
     }
 
     fn fields(&mut self, scope: Scope, fields: &mut [Field]) -> Outcome {
-        fields.sort_by_key(|field| field.number);
+        fields.shared_sort_by_key(|field| field.number);
         for field in fields {
             if let Some(name) = field.kind.name().filter(|name| scalar_number(name).is_none()) {
                 let found = self.resolve(scope, name, &field.name)?;
@@ -286,7 +287,7 @@ pub(super) fn distinct_items(values: Vec<Value>) -> Vec<Value> {
 /// Gives each item a statement of its own: first the numbers, then the names.
 fn sort_reserved(statements: &mut Vec<Vec<Span>>) {
     let mut spans: Vec<Span> = take(statements).into_iter().flatten().collect();
-    spans.sort_by_cached_key(|span| match span {
+    spans.shared_sort_by_cached_key(|span| match span {
         Span::Number(number) => (*number, number.to_string()),
         Span::Range(first, last) => (*first, format!("{first}..{last}")),
         Span::Name(name) => (i32::MAX, name.clone()),

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::mem::take;
 
 use indexmap::{IndexMap, IndexSet};
+use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 use super::ProtobufSchema;
@@ -121,7 +122,7 @@ impl<'a> Pending<'a> {
 /// A member of a oneof has two paths. Their edits keep the order that they have in their list.
 fn edit_field<const N: usize>(field: &mut Field, scopes: [&mut Pending<'_>; N]) {
     let mut edits = scopes.map(|scope| scope.fields.swap_remove(field.name.as_str()));
-    edits.sort_by_key(|edit| edit.map(std::ptr::from_ref));
+    edits.shared_sort_by_key(|edit| edit.map(std::ptr::from_ref));
     edits.into_iter().flatten().for_each(|edit| edit_options(&mut field.options, edit));
 }
 

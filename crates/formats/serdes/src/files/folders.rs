@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_schema::limits;
 use ottla_wire::common::text;
+use ottla_wire::internal::SharedSort;
 
 use crate::error::{Result, SerdesError};
 
@@ -107,8 +108,8 @@ impl Folders {
                     below.extend(Some(path).filter(|path| !self.skipped.contains(path)));
                 }
             }
-            here.sort();
-            below.sort();
+            here.shared_sort();
+            below.shared_sort();
             files.extend(here.into_iter().map(|path| (path, found_in)));
             waiting.extend(below.into_iter().map(|path| (path, Reach::Subfolders)));
         }

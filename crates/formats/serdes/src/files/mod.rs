@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_schema::SchemaType;
+use ottla_wire::internal::SharedSort;
 use serde_json::Value;
 
 use self::folders::{Folders, folder_of, read_text, real_folder};
@@ -140,7 +141,7 @@ impl SchemaFile {
         let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
         let Import { text, needs, .. } = loader.load(path, Arc::clone(&self.text))?;
         let mut files: Vec<PathBuf> = loader.documents.into_iter().map(|document| document.path).collect();
-        files.sort();
+        files.shared_sort();
         files.dedup();
         let schema = LocalSchema::with_imports(self.schema_type, text, needs, loader.imports, registered);
         Ok((schema.map_err(|error| error.about(self.path.display()))?, files))

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_schema::json::links::{self, Link};
 use ottla_schema::limits;
+use ottla_wire::internal::SharedSort;
 
 use crate::local::{Import, Need, reached};
 
@@ -45,7 +46,7 @@ impl<'a> Check<'a> {
         let mut all = self.names_from_top()?;
         let hidden = self.hidden_names(&all)?;
         // An import has a lower position than those that need it, so it comes before their names.
-        all.sort_by_key(|need| (!hidden.contains(&need.name), need.import));
+        all.shared_sort_by_key(|need| (!hidden.contains(&need.name), need.import));
         all.extend(needs.into_iter().filter(|need| need.import.is_none()));
         match self.misled(&all)? {
             None => Ok(all),

@@ -5,17 +5,18 @@
 //! Invariant: refusals have their own cache, so they never displace a schema.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::question::{Answer, Permit, Question};
 use super::rule::Rule;
 use super::settings::{Settings, with_broker_names};
-use crate::cache::{Cache, lock};
+use crate::cache::Cache;
 use crate::error::Boxed;
 use crate::registry::Registry;
 use crate::wire::{Part, SchemaId};
@@ -168,11 +169,11 @@ impl Topic {
     }
 
     fn accepted(&self, wanted: Wanted) -> Option<Arc<Accepted>> {
-        lock(&self.lookups.accepted).get(&(self.number, wanted)).cloned()
+        self.lookups.accepted.lock().get(&(self.number, wanted)).cloned()
     }
 
     fn refusal_since(&self, wanted: Wanted, arrived: Instant) -> Option<Arc<str>> {
-        let refused = lock(&self.lookups.refused);
+        let refused = self.lookups.refused.lock();
         refused.get(&(self.number, wanted)).filter(|(asked, _)| *asked >= arrived).map(|(_, reason)| Arc::clone(reason))
     }
 
@@ -232,12 +233,12 @@ impl Topic {
         match lookups.ask(Question { registry: &lookups.registry, topic: &self.name, part, rule, id }).await {
             Some(Answer::Yes(permit)) => {
                 let size = permit.size;
-                lock(&lookups.accepted).insert(key, Arc::new(Accepted { asked, permit }), size, None);
+                lookups.accepted.lock().insert(key, Arc::new(Accepted { asked, permit }), size, None);
             }
             Some(Answer::No(reason)) => {
                 let size = reason.len();
-                lock(&lookups.refused).insert(key, (asked, reason.into()), size, None);
-                lock(&lookups.accepted).remove(&key);
+                lookups.refused.lock().insert(key, (asked, reason.into()), size, None);
+                lookups.accepted.lock().remove(&key);
             }
             None => return false,
         }

@@ -2,9 +2,9 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BatchBuilder, DecompressionLimits};
 use ottla_wire::protocol::compression::Compression;
 use tokio::time::Instant;
@@ -47,7 +47,7 @@ impl Fixture {
         std::thread::spawn(move || {
             for mut stream in listener.incoming().map_while(Result::ok) {
                 let head: String = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-                let (status, body) = served.lock().unwrap().answer(&head);
+                let (status, body) = served.lock().answer(&head);
                 let _ = write!(stream, "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
             }
         });
@@ -91,7 +91,7 @@ impl Fixture {
 async fn an_id_passes_right_after_its_registration_and_is_then_remembered() {
     let fixture = Fixture::start(&[1], &[("schema.validation.cache.ttl.ms", "3600000")]);
     assert_eq!(fixture.invalid(&[1, 2, 1, 2]).await, [1, 3]);
-    fixture.held.lock().unwrap().ids.push(2);
+    fixture.held.lock().ids.push(2);
     assert_eq!(fixture.invalid(&[1, 2]).await, [0; 0]);
     let before = fixture.validator.lookups();
     for ids in [&[1, 1][..], &[2], &[2, 1]] {
@@ -108,7 +108,7 @@ async fn a_batch_of_random_ids_costs_a_few_lookups_and_displaces_no_schema() {
     let outcome = fixture.attempt(&Vec::from_iter(100..10_000)).await;
     assert_ne!(outcome, Ok(Vec::new()));
     assert!(fixture.validator.lookups().0 - before <= 2 * MAX_REFUSED_IDS as u64);
-    fixture.held.lock().unwrap().failure = Some((503, ""));
+    fixture.held.lock().failure = Some((503, ""));
     assert_eq!(fixture.attempt(&[1]).await, Ok(Vec::new()));
 }
 
@@ -117,13 +117,13 @@ async fn without_an_answer_known_ids_pass_and_no_id_is_invalid() {
     for failure in [(503, ""), (401, "{}"), (404, r#"{"error_code":404}"#), (200, "<html>")] {
         let fixture = Fixture::start(&[1], &[("schema.validation.cache.ttl.ms", "1")]);
         assert_eq!(fixture.invalid(&[1]).await, [0; 0]);
-        fixture.held.lock().unwrap().failure = Some(failure);
+        fixture.held.lock().failure = Some(failure);
         tokio::time::sleep(Duration::from_millis(2)).await;
         assert_eq!(fixture.attempt(&[1]).await, Ok(Vec::new()), "{failure:?}");
         assert!(fixture.attempt(&[1, 2]).await.unwrap_err().starts_with("schema 2 cannot be looked up now: "), "{failure:?}");
         assert_eq!(fixture.attempt(&[2, -1]).await, Ok(vec![1]), "a record without an id needs no registry");
 
-        *fixture.held.lock().unwrap() = Held { ids: vec![2], failure: None };
+        *fixture.held.lock() = Held { ids: vec![2], failure: None };
         assert_eq!(fixture.invalid(&[2]).await, [0; 0]);
         assert_eq!(fixture.invalid(&[1]).await, [0], "a deleted id ends with its answer's life");
     }

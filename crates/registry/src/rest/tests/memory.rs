@@ -1,12 +1,13 @@
 //! A registry whose topic is a list in memory, with the real router in front.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
 
 use bytes::Bytes;
 use hyper::Request;
 use ottla_service::endpoint::Pending;
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use serde_json::Value;
 
 use crate::backend::{Backend, Record, Turn, WriteError};
@@ -29,7 +30,7 @@ impl Topic {
 
     /// Returns the topic as it is after compaction, when its tombstones have expired.
     pub(super) fn compacted(&self) -> Arc<Topic> {
-        let records = self.records.lock().unwrap();
+        let records = self.records.lock();
         let last: HashMap<_, _> = records.iter().enumerate().map(|(offset, record)| (&record.key, offset)).collect();
         let kept = records.iter().enumerate().filter(|(offset, record)| last[&record.key] == *offset && record.value.is_some());
         Arc::new(Topic { records: Mutex::new(kept.map(|(_, record)| record.clone()).collect()), ..Topic::default() })
@@ -38,7 +39,7 @@ impl Topic {
     pub(super) fn lines(&self) -> Vec<String> {
         let line =
             |record: &Record| [record.key.as_slice(), record.value.as_deref().unwrap_or(b"null")].map(String::from_utf8_lossy).join(" ");
-        self.records.lock().unwrap().iter().map(line).collect()
+        self.records.lock().iter().map(line).collect()
     }
 }
 
@@ -54,10 +55,10 @@ pub(super) struct Instance {
 
 impl Instance {
     fn read_topic(&self) {
-        let mut next = self.next_offset.lock().unwrap();
-        for record in &self.topic.records.lock().unwrap()[*next..] {
-            let result = self.store.write().unwrap().apply(&record.key, record.value.as_deref(), *next as i64, 1000);
-            self.skipped.lock().unwrap().extend(result.err());
+        let mut next = self.next_offset.lock();
+        for record in &self.topic.records.lock()[*next..] {
+            let result = self.store.write().apply(&record.key, record.value.as_deref(), *next as i64, 1000);
+            self.skipped.lock().extend(result.err());
             *next += 1;
         }
     }
@@ -70,9 +71,9 @@ struct Writer<'a> {
 
 impl Turn for Writer<'_> {
     fn write(&mut self, mut records: Vec<Record>) -> Pending<'_, Result<(), WriteError>> {
-        let cut_after = self.instance.topic.cut_after.lock().unwrap().take();
+        let cut_after = self.instance.topic.cut_after.lock().take();
         records.truncate(cut_after.unwrap_or(usize::MAX));
-        self.instance.topic.records.lock().unwrap().extend(records);
+        self.instance.topic.records.lock().extend(records);
         self.instance.read_topic();
         Box::pin(std::future::ready(if cut_after.is_some() { Err(WriteError::Timeout) } else { Ok(()) }))
     }

@@ -45,7 +45,7 @@ async fn play(seed: u64) {
                 format!("POST /subjects/{subject}/versions {{\"schema\":{schema},\"id\":{},\"version\":{version}}}", 1000 * (step + 1))
             }
         };
-        *registry.topic.cut_after.lock().unwrap() = random.one_in(4).then(|| random.below(3) as usize);
+        *registry.topic.cut_after.lock() = random.one_in(4).then(|| random.below(3) as usize);
         let answer = registry.ask(&request).await;
         let place = format!("seed {seed}, step {step}: {request} => {answer}");
         assert_ne!(answer, 500, "{place}");
@@ -66,7 +66,7 @@ async fn play(seed: u64) {
         if random.one_in(4) {
             registry = Registry::start(if random.one_in(4) { registry.topic } else { registry.topic.compacted() });
             assert_eq!(registry.ask(EVERYTHING).await, everything, "{place}");
-            assert_eq!(*registry.instance.skipped.lock().unwrap(), [""; 0], "{place}");
+            assert_eq!(*registry.instance.skipped.lock(), [""; 0], "{place}");
         }
     }
 }

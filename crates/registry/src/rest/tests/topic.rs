@@ -59,8 +59,8 @@ async fn what_is_skipped_keeps_its_id_and_its_version() {
         (r#"{"keytype":"FUTURE","subject":":.c:v"}"#, Some(r#"{"id":7}"#)),
         ("\u{0}", None),
     ]));
-    assert_eq!(registry.instance.skipped.lock().unwrap().len(), 4);
-    assert_eq!(registry.instance.store.read().unwrap().counts(), Counts { subjects: 1, versions: 1, schemas: 1 });
+    assert_eq!(registry.instance.skipped.lock().len(), 4);
+    assert_eq!(registry.instance.store.read().counts(), Counts { subjects: 1, versions: 1, schemas: 1 });
     assert_eq!(registry.text("GET /schemas/ids/21/schema").await, "\"int\"");
     let answer = registry.register("u", 0).await;
     assert_eq!((&answer["id"], &answer["version"]), (&json!(31), &json!(5)));

@@ -60,18 +60,18 @@ pub use group_type::{Group, GroupError, GroupType};
 pub use join::validate_join_group;
 use modern::topics::{Topics, TopicsDelta};
 pub use offsets::{OffsetAndMetadata, Offsets};
-use records::GroupRecord;
-pub use share::{ShareGroup, validate_share_group_heartbeat};
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_wire::protocol::codec::EncodeError;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
+use records::GroupRecord;
+pub use share::{ShareGroup, validate_share_group_heartbeat};
 
-use streams::settings::StreamsSettings;
 use super::runtime::{self, LogEntry, Shard, WaiterId, operation_error};
 use super::timers::{Now, Timers};
+use streams::settings::StreamsSettings;
 
 /// The sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,9 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use ottla_wire::protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use ottla_wire::protocol::messages::offset_fetch_response::{OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics};
+use ottla_wire::protocol::messages::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
+};
 use ottla_wire::protocol::messages::{GroupMetadataValue, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitValue};
 use ottla_wire::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 

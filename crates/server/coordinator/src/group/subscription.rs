@@ -61,8 +61,8 @@ pub(super) fn topics(metadata: &Bytes) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::protocol::codec::Writer;
     use super::*;
+    use ottla_wire::protocol::codec::Writer;
 
     fn subscription(version: i16, topics: &[&str]) -> Bytes {
         let mut writer = Writer::new();

@@ -12,9 +12,9 @@
 use std::sync::Arc;
 
 use ottla_log::internal::{Task, is_any_stalled, unless_stalled};
+use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
-use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{NewShard, PartitionLoader, Shard, operation_error};
 

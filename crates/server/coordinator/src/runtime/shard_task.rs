@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_log::internal::{is_any_stalled, unless_stalled};
-use tokio::sync::{Semaphore, mpsc, oneshot};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::reads::Reads;
 use super::{

@@ -2,14 +2,13 @@
 
 mod overdue_commits;
 
-use std::sync::Mutex;
-
-use tokio::sync::watch;
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use ottla_wire::protocol::messages::{JoinGroupRequest, OffsetCommitRequest};
+use tokio::sync::watch;
 
 use super::*;
 use crate::group::config::GroupCoordinatorConfig;
@@ -37,7 +36,7 @@ struct MemoryLog {
 
 impl MemoryLog {
     fn batches(&self) -> Batches {
-        self.batches.lock().expect("no test panics while it holds this").clone()
+        self.batches.lock().clone()
     }
 
     fn commit_everything(&self) {
@@ -50,13 +49,13 @@ impl PartitionWriter for MemoryLog {
         assert_eq!(since_epoch, 5);
         let mut open = self.appends_open.subscribe();
         open.wait_for(|open| *open).await.expect("the log outlives its writers");
-        if let Some(error) = *self.refuse.lock().expect("no test panics while it holds this") {
+        if let Some(error) = *self.refuse.lock() {
             return Err(error);
         }
         if records.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum::<usize>() > MAX_MESSAGE_BYTES {
             return Err(ErrorCode::MessageTooLarge);
         }
-        let mut batches = self.batches.lock().expect("no test panics while it holds this");
+        let mut batches = self.batches.lock();
         let base_offset = batches.iter().map(Vec::len).sum::<usize>() as i64;
         batches.push(records);
         Ok(base_offset)
@@ -77,7 +76,7 @@ impl PartitionLoader for MemoryLog {
         if self.lacks_log(0) {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let _ = self.load_open.lock().expect("no test panics while it holds this").recv();
+        let _ = self.load_open.lock().recv();
         let mut end_offset = 0;
         for (key, value) in self.batches().into_iter().flatten() {
             visit(LogEntry::Record { offset: end_offset, producer_id: None, key, value });
@@ -267,9 +266,9 @@ async fn commits_that_queue_up_share_a_batch() {
 async fn what_cannot_be_appended_is_not_state() {
     let fixture = Fixture::loaded().await;
     fixture.log.commit_everything();
-    *fixture.log.refuse.lock().expect("free") = Some(ErrorCode::NotEnoughReplicas);
+    *fixture.log.refuse.lock() = Some(ErrorCode::NotEnoughReplicas);
     assert_eq!(fixture.commit(7).await.expect("no panic"), Err(ErrorCode::CoordinatorNotAvailable));
-    *fixture.log.refuse.lock().expect("free") = None;
+    *fixture.log.refuse.lock() = None;
     assert_eq!(fixture.offset().await, Ok(None));
     assert_eq!(fixture.commit(8).await.expect("no panic"), Ok(()));
     assert_eq!(fixture.offset().await, Ok(Some(8)));

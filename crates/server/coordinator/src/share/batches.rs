@@ -8,7 +8,10 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-use ottla_wire::protocol::messages::{read_share_group_state_response, share_snapshot_value, share_update_value, write_share_group_state_request};
+use ottla_wire::internal::SharedSort;
+use ottla_wire::protocol::messages::{
+    read_share_group_state_response, share_snapshot_value, share_update_value, write_share_group_state_request,
+};
 
 /// The protocol's codes for [`StateBatch::delivery_state`]. An acquired record is never persisted,
 /// so readers of the state see it as available.
@@ -96,7 +99,7 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
             batch.first_offset = batch.first_offset.max(start_offset);
         }
     }
-    batches.sort_by_key(|batch| batch.first_offset);
+    batches.shared_sort_by_key(|batch| batch.first_offset);
 
     let mut combined: Vec<StateBatch> = Vec::with_capacity(batches.len());
     let mut open: BinaryHeap<Open> = BinaryHeap::new();
@@ -134,8 +137,8 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::common::random::Random;
     use super::*;
+    use ottla_wire::common::random::Random;
 
     fn batch(first_offset: i64, last_offset: i64, delivery_state: i8, delivery_count: i16) -> StateBatch {
         StateBatch { first_offset, last_offset, delivery_state, delivery_count }

@@ -37,8 +37,8 @@ impl Offsets {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::common::uuid::Uuid;
     use super::*;
+    use ottla_wire::common::uuid::Uuid;
 
     fn key(partition: i32) -> SharePartitionKey {
         SharePartitionKey { group_id: "g".to_owned(), topic_id: Uuid::from_u128(1), partition }

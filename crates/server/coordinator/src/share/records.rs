@@ -125,9 +125,9 @@ fn from_update(value: ShareUpdateValue) -> ShareGroupOffset {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::common::uuid::Uuid;
     use super::super::batches::StateBatch;
     use super::*;
+    use ottla_wire::common::uuid::Uuid;
 
     fn hex(bytes: &Bytes) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use regex::Regex;
 use ottla_wire::common::topic_partition::by_topic;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_transactions_response::{TopicData, TransactionState as DescribedTransaction};
 use ottla_wire::protocol::messages::list_transactions_response::TransactionState as ListedTransaction;
+use regex::Regex;
 
 use super::TransactionShard;
 use super::metadata::{TransactionMetadata, TransactionState};

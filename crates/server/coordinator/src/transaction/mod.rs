@@ -51,9 +51,9 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::codec::EncodeError;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use records::TransactionRecord;
 use super::runtime::{self, LogEntry, Shard};
 use super::timers::{Now, Timers};
+use records::TransactionRecord;
 
 /// The broker's functions that a shard needs. None of them waits.
 pub trait Environment: Send + Sync + 'static {

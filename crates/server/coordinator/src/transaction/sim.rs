@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 
 use ottla_wire::common::histories;
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::SharedSort;
 
 use super::tests::{Appended, Harness};
 use super::*;
@@ -162,7 +163,7 @@ impl Reader {
     fn fetch(&mut self, log: &PartitionLog, max: usize) {
         let end = log.last_stable_offset().min(self.position + max);
         let mut aborted: Vec<_> = log.aborted.iter().filter(|it| it.marker_offset >= self.position && it.first_offset < end).collect();
-        aborted.sort_by_key(|it| std::cmp::Reverse(it.first_offset));
+        aborted.shared_sort_by_key(|it| std::cmp::Reverse(it.first_offset));
         let mut aborting = BTreeSet::new();
         for offset in self.position..end {
             while let Some(begun) = aborted.pop_if(|it| it.first_offset <= offset) {

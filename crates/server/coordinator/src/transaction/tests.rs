@@ -1,7 +1,8 @@
 //! Tests of the shard with a log in memory. The tests control its commits and markers.
 
 use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI64, Ordering};
-use std::sync::{Mutex, PoisonError};
+
+use ottla_wire::internal::sync::Mutex;
 
 use super::metadata::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use super::*;
@@ -28,7 +29,7 @@ impl Environment for TestEnvironment {
     }
 
     fn write_markers(&self, markers: TransactionMarkers) {
-        self.markers.lock().unwrap_or_else(PoisonError::into_inner).push(markers);
+        self.markers.lock().push(markers);
     }
 }
 
@@ -169,7 +170,7 @@ impl Harness {
     }
 
     pub(super) fn take_markers(&self) -> Vec<TransactionMarkers> {
-        std::mem::take(&mut *self.environment.markers.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.environment.markers.lock())
     }
 
     /// Reports the same result for every partition of these markers.

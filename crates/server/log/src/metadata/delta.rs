@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use imbl::OrdMap;
 use ottla_wire::common::uuid::Uuid;
 
@@ -178,5 +179,5 @@ impl MetadataDelta {
 
 /// Returns the keys whose values differ, or that only one of the maps has.
 fn differing<K: Ord + Clone, V: PartialEq + Clone>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> BTreeSet<K> {
-    old.keys().chain(new.keys()).filter(|&key| old.get(key) != new.get(key)).cloned().collect()
+    old.keys().chain(new.keys()).filter(|&key| old.get(key) != new.get(key)).cloned().collect_set()
 }

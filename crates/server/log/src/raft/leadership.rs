@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::SharedSort;
 use ottla_wire::common::uuid::Uuid;
 
 use super::voters::{ReplicaKey, Voter, VoterSet};
@@ -148,7 +149,7 @@ impl Leadership {
     /// Returns the other voters, those with the longest logs first.
     pub fn successors(&self, voters: &VoterSet, local: ReplicaKey) -> Vec<ReplicaKey> {
         let mut others: Vec<ReplicaKey> = voters.iter().map(|voter| voter.key).filter(|key| key.id != local.id).collect();
-        others.sort_by_key(|&key| std::cmp::Reverse(self.progress(key).end_offset));
+        others.shared_sort_by_key(|&key| std::cmp::Reverse(self.progress(key).end_offset));
         others
     }
 

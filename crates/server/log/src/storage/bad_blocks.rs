@@ -5,8 +5,9 @@
 
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{MutexGuard, OnceLock};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 /// The unit in which reads fail, and to which those that bypass the page cache must be aligned.
@@ -46,7 +47,7 @@ pub(super) fn advice(dir: &Path, topic_partition: &TopicPartition) -> String {
 impl BadBlocks {
     /// Returns `None`, without a lock, for a file that never had a bad block.
     fn ranges(&self) -> Option<MutexGuard<'_, Vec<Range<u64>>>> {
-        self.0.get().map(|ranges| ranges.lock().unwrap_or_else(PoisonError::into_inner))
+        self.0.get().map(|ranges| ranges.lock())
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -64,7 +65,7 @@ impl BadBlocks {
     /// Adds the block that holds `position`, and returns the range that it is now part of. A long
     /// range grows by a quarter at a time, so that a file that is unreadable throughout costs few reads.
     pub(super) fn add(&self, position: u64) -> Range<u64> {
-        let mut ranges = self.0.get_or_init(Box::default).lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ranges = self.0.get_or_init(Box::default).lock();
         let mut added = block_at(position);
         if let Some(before) = ranges.iter().find(|range| range.end == added.start) {
             added.end = added.end.max(block_at(before.end + (before.end - before.start) / 4).start);

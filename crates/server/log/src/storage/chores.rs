@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::task::{Poll, Waker};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 /// The flags of all logs of a node.
@@ -77,7 +77,7 @@ impl Chores {
     /// Notes that a log has a finished segment to sync.
     pub(super) fn note_roll(&self, topic_partition: &TopicPartition) {
         let waker = {
-            let (partitions, waker) = &mut *self.rolled.lock().unwrap_or_else(PoisonError::into_inner);
+            let (partitions, waker) = &mut *self.rolled.lock();
             partitions.insert(topic_partition.clone());
             waker.take()
         };
@@ -87,7 +87,7 @@ impl Chores {
     /// Returns the partitions that have rolled since the last call. If there are none, the next roll
     /// wakes `waker`.
     pub(super) fn poll_rolled(&self, waker: &Waker) -> Poll<BTreeSet<TopicPartition>> {
-        let (partitions, waiting) = &mut *self.rolled.lock().unwrap_or_else(PoisonError::into_inner);
+        let (partitions, waiting) = &mut *self.rolled.lock();
         if partitions.is_empty() {
             *waiting = Some(waker.clone());
             return Poll::Pending;
@@ -105,12 +105,12 @@ impl Chores {
 
     /// Notes that retention has moved the start of a log.
     pub(super) fn note_shortened(&self, topic_partition: &TopicPartition) {
-        self.shortened.lock().unwrap_or_else(PoisonError::into_inner).insert(topic_partition.clone());
+        self.shortened.lock().insert(topic_partition.clone());
     }
 
     /// Returns the partitions that were noted since the last call.
     pub(super) fn take_shortened(&self) -> BTreeSet<TopicPartition> {
-        std::mem::take(&mut *self.shortened.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.shortened.lock())
     }
 
     /// Notes that a file has padding after its last batch.

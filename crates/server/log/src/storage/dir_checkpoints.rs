@@ -12,8 +12,9 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{MutexGuard, OnceLock};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::checkpoint::{
@@ -109,13 +110,9 @@ impl DirCheckpoints {
         self.dir.get_or_init(|| dir.to_owned());
     }
 
-    fn files(&self) -> MutexGuard<'_, Files> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the files for a change by a single log.
     fn files_to_change(&self) -> Option<(&Path, MutexGuard<'_, Files>)> {
-        let (dir, mut files) = (self.dir.get()?, self.files());
+        let (dir, mut files) = (self.dir.get()?, self.files.lock());
         files.changes += 1;
         Some((dir, files))
     }
@@ -124,9 +121,9 @@ impl DirCheckpoints {
     /// the content has changed, so an idle node writes nothing.
     pub(super) fn write(&self, dir: &Path, name: &'static str, text: impl Fn() -> String) -> Result<(), StorageError> {
         loop {
-            let changes = self.files().changes;
+            let changes = self.files.lock().changes;
             let text = text();
-            let mut files = self.files();
+            let mut files = self.files.lock();
             if files.changes == changes {
                 return files.write(dir, name, text);
             }

@@ -12,8 +12,9 @@ pub(crate) mod stall;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::histogram::Histogram;
 
 use self::stall::{AtomicStall, Stall};
@@ -43,11 +44,11 @@ impl DirHealth {
 
     /// Returns the error that took the directory offline.
     pub fn error(&self) -> Option<StorageError> {
-        self.error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.error.lock().clone()
     }
 
     pub(super) fn cut_records(&self) -> MutexGuard<'_, Vec<PathBuf>> {
-        self.cut_records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cut_records.lock()
     }
 
     /// Fails if the directory is offline.
@@ -129,7 +130,7 @@ impl DirHealth {
         if error.is_damage() {
             return;
         }
-        let mut first = self.error.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut first = self.error.lock();
         if first.is_none() {
             tracing::error!(%error, "taking the log directory offline");
             *first = Some(error.clone());

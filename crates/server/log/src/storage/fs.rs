@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
+use ottla_wire::internal::SharedSort;
 use rustix::fs::FileType;
 
 use super::bad_blocks::blocks_of;
@@ -355,7 +356,7 @@ fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) -> Result<Vec
             paths.push(path);
         }
     }
-    paths.sort();
+    paths.shared_sort();
     Ok(paths)
 }
 

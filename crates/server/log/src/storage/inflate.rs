@@ -8,8 +8,9 @@
 //! Invariant: the work for a batch ends after about `MAX_INFLATED_BYTES`.
 
 use std::io::Cursor;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use ottla_wire::internal::sync::Mutex;
 use flate2::{FlushDecompress, Status};
 use zstd::zstd_safe::{self, DCtx};
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchView, LOG_OVERHEAD, Survey};
@@ -78,7 +79,7 @@ impl Inflaters {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Inflater>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 }
 

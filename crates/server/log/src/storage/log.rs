@@ -28,9 +28,10 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
+use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
@@ -277,7 +278,7 @@ impl Log {
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.writer.lock()
     }
 
     /// Locks the writer; fails if the log is closed or its directory is offline.
@@ -327,37 +328,36 @@ impl Log {
     pub fn producers_unless_stalled(&self, wants_active: bool) -> Option<(usize, Vec<ActiveProducer>)> {
         let writer = loop {
             match self.writer.try_lock() {
-                Ok(writer) => break writer,
-                Err(TryLockError::Poisoned(poisoned)) => break poisoned.into_inner(),
-                Err(TryLockError::WouldBlock) if self.dir_health.stall() != Stall::None => return None,
-                Err(TryLockError::WouldBlock) => std::thread::sleep(Duration::from_micros(100)),
+                Some(writer) => break writer,
+                None if self.dir_health.stall() != Stall::None => return None,
+                None => std::thread::sleep(Duration::from_micros(100)),
             }
         };
         Some((writer.producers.producer_id_count(), if wants_active { writer.producers.active_producers() } else { Vec::new() }))
     }
 
     fn offsets(&self) -> MutexGuard<'_, Offsets> {
-        self.offsets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.offsets.lock()
     }
 
     fn epochs(&self) -> MutexGuard<'_, LeaderEpochs> {
-        self.epochs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.epochs.lock()
     }
 
     fn unsynced_tail(&self) -> MutexGuard<'_, UnsyncedTail> {
-        self.unsynced_tail.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unsynced_tail.lock()
     }
 
     fn topic_id_is_unsynced(&self) -> MutexGuard<'_, bool> {
-        self.topic_id_is_unsynced.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topic_id_is_unsynced.lock()
     }
 
     fn segments(&self) -> RwLockReadGuard<'_, Segments> {
-        self.segments.read().unwrap_or_else(PoisonError::into_inner)
+        self.segments.read()
     }
 
     fn segments_mut(&self) -> RwLockWriteGuard<'_, Segments> {
-        self.segments.write().unwrap_or_else(PoisonError::into_inner)
+        self.segments.write()
     }
 
     fn active(&self) -> Arc<Segment> {
@@ -398,7 +398,7 @@ impl Log {
     }
 
     pub fn dir(&self) -> PathBuf {
-        self.dir.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.dir.read().clone()
     }
 
     /// Returns the state of this log's compaction.
@@ -412,14 +412,14 @@ impl Log {
     }
 
     pub fn config(&self) -> Arc<LogConfig> {
-        self.config.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.config.read().clone()
     }
 
     pub fn update_config(&self, config: Arc<LogConfig>) {
         if !config.cleanup_policy.compact {
             self.cleaning.abort();
         }
-        *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&config);
+        *self.config.write() = Arc::clone(&config);
         self.chores.note_config_change();
         self.update_flush_settings(&config);
     }
@@ -483,7 +483,7 @@ impl Log {
         // The old paths may soon belong to a new partition of the same name.
         self.all_segments().iter().for_each(|segment| segment.follow_dir(&dir));
         writer.deleted.drain(..).for_each(|deleted| deleted.follow_dir(&dir));
-        *self.dir.write().unwrap_or_else(PoisonError::into_inner) = dir;
+        *self.dir.write() = dir;
     }
 
     /// Takes over the producers of the log that this one replaces. A copy does not know those whose

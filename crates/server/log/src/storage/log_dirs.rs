@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::histogram::Observations;
 use ottla_wire::common::random::Random;
@@ -139,20 +140,20 @@ struct Dir {
 
 impl Dir {
     fn gone(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
-        self.gone.lock().unwrap_or_else(PoisonError::into_inner)
+        self.gone.lock()
     }
 
     /// Fails if the partition's directory here would be that of another topic. The caller keeps the
     /// result until it has created the log.
     fn reserve_name(&self, topic_partition: &TopicPartition) -> Result<Option<MutexGuard<'_, ()>>, StorageError> {
         let Some(naming) = &self.naming else { return Ok(None) };
-        let turn = naming.lock().unwrap_or_else(PoisonError::into_inner);
+        let turn = naming.lock();
         letter_case::check_name(&self.path, &topic_partition.to_string())?;
         Ok(Some(turn))
     }
 
     fn unlock(&self) {
-        let lock = self.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let lock = self.lock.lock().take();
         if self.health.is_given_up() {
             // A call may still write here, so no other process may begin before this one has ended.
             std::mem::forget(lock);
@@ -268,15 +269,15 @@ impl LogDirs {
     }
 
     fn hosted(&self) -> RwLockReadGuard<'_, LogsByPartition> {
-        self.logs.read().unwrap_or_else(PoisonError::into_inner)
+        self.logs.read()
     }
 
     fn hosted_mut(&self) -> RwLockWriteGuard<'_, LogsByPartition> {
-        self.logs.write().unwrap_or_else(PoisonError::into_inner)
+        self.logs.write()
     }
 
     fn deleted(&self) -> MutexGuard<'_, Vec<(u64, PathBuf)>> {
-        self.deleted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deleted.lock()
     }
 
     /// Returns the monotonic time `delay_ms` from now.

@@ -18,7 +18,9 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
+
+use ottla_wire::internal::sync::Mutex;
 
 use super::errors::StorageError;
 use super::fs;
@@ -78,7 +80,7 @@ impl OpenFiles {
 
     /// Adds a file that was opened, and closes another one if there are too many.
     fn enter(&self, slot: &Arc<Slot>) {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
         queue.push_back(Arc::downgrade(slot));
         OpenFiles::shrink(&mut queue, self.limit);
         self.open.store(queue.len(), Ordering::Release);
@@ -87,7 +89,7 @@ impl OpenFiles {
     /// Closes up to half of the files, because the process has no descriptor left. Returns whether
     /// the queue has become shorter.
     fn close_idle(&self) -> bool {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
         let before = queue.len();
         OpenFiles::shrink(&mut queue, before / 2);
         self.open.store(queue.len(), Ordering::Release);
@@ -106,7 +108,7 @@ impl OpenFiles {
                 queue.push_back(oldest);
                 continue;
             }
-            let Ok(mut state) = other.state.try_lock() else {
+            let Some(mut state) = other.state.try_lock() else {
                 queue.push_back(oldest);
                 continue;
             };
@@ -144,7 +146,7 @@ impl LazyFile {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.slot.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slot.state.lock()
     }
 
     pub(super) fn current_path(&self) -> PathBuf {
@@ -236,7 +238,7 @@ mod tests {
 
     impl Fixture {
         fn open_now(&self) -> Vec<usize> {
-            let is_open = |file: &LazyFile| file.slot.state.lock().expect("not poisoned").file.is_some();
+            let is_open = |file: &LazyFile| file.slot.state.lock().file.is_some();
             (0..self.files.len()).filter(|&n| is_open(&self.files[n])).collect()
         }
     }
@@ -255,7 +257,7 @@ mod tests {
             assert_eq!(it.open_now().len(), 3);
         }
         assert!(it.open_now().contains(&3));
-        assert!(it.all.queue.lock().expect("not poisoned").len() <= 3);
+        assert!(it.all.queue.lock().len() <= 3);
     }
 
     #[test]

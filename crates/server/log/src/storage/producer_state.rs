@@ -18,6 +18,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 
+use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::errors::StorageError;
@@ -402,7 +403,7 @@ impl ProducerState {
     /// Returns the epoch and offset of each producer's last data batch. Compaction keeps these
     /// batches, so that sequence numbers can still be checked after it.
     pub(super) fn last_data_offsets(&self) -> BTreeMap<i64, (i16, i64)> {
-        self.producers.iter().map(|(&id, entry)| (id, (entry.producer_epoch, entry.last_data_offset()))).collect()
+        self.producers.iter().map(|(&id, entry)| (id, (entry.producer_epoch, entry.last_data_offset()))).collect_map()
     }
 
     /// Returns the offset of each producer's oldest known batch, and how many before it the producer

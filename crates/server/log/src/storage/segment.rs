@@ -25,8 +25,9 @@ use std::io::IoSlice;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::file_slice::FileSlice;
 use ottla_wire::protocol::batch::BatchHeader;
 use ottla_wire::protocol::records::Records;
@@ -250,7 +251,7 @@ impl Segment {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     pub(super) fn base_offset(&self) -> i64 {
@@ -564,7 +565,7 @@ impl Segment {
             return Ok(());
         }
         let file = self.file()?;
-        let mut failed = self.failed_sync.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed = self.failed_sync.lock();
         if failed.is_none() {
             *failed = fs::sync(&file, self.path()).err().map(Box::new);
         }

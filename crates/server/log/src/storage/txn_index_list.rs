@@ -11,6 +11,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ottla_wire::internal::Collect;
+
 use super::errors::StorageError;
 use super::fs;
 
@@ -34,7 +36,7 @@ impl TxnIndexList {
 
     /// Writes the list if it has changed, and ignores a full disk.
     pub(super) fn update(&mut self, dir: &Path, lens: impl Iterator<Item = (i64, usize)>) -> Result<(), StorageError> {
-        let lens: BTreeMap<i64, usize> = lens.filter(|(_, len)| *len > 0).collect();
+        let lens: BTreeMap<i64, usize> = lens.filter(|(_, len)| *len > 0).collect_map();
         if lens == self.0 {
             return Ok(());
         }

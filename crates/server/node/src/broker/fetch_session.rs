@@ -25,8 +25,9 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -115,7 +116,7 @@ impl FetchContext {
     pub(crate) fn session_id(&self) -> i32 {
         match &self.kind {
             Kind::Sessionless | Kind::WantsSession(_) => NO_SESSION,
-            Kind::Incremental(session, _) => lock(session).id,
+            Kind::Incremental(session, _) => session.lock().id,
         }
     }
 
@@ -165,7 +166,7 @@ impl Kind {
     /// Returns the session that the request continues, unless a later request has arrived.
     fn session(&self) -> Option<MutexGuard<'_, FetchSession>> {
         let Kind::Incremental(session, epoch) = self else { return None };
-        Some(lock(session)).filter(|session| session.epoch == *epoch)
+        Some(session.lock()).filter(|session| session.epoch == *epoch)
     }
 }
 
@@ -228,10 +229,6 @@ struct State {
     evictions: u64,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl FetchSessions {
     pub(crate) fn new(max_sessions: usize, random: Random) -> FetchSessions {
         FetchSessions { max_sessions, state: Mutex::new(State { slots: HashMap::new(), random, evictions: 0 }) }
@@ -239,13 +236,13 @@ impl FetchSessions {
 
     /// Returns the number of sessions and the number of partitions in them.
     pub(crate) fn size(&self) -> (usize, usize) {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         (state.slots.len(), state.slots.values().map(|slot| slot.size).sum())
     }
 
     /// Returns the number of sessions that were replaced by others since the start.
     pub(crate) fn evictions(&self) -> u64 {
-        lock(&self.state).evictions
+        self.state.lock().evictions
     }
 
     /// Evaluates a request's session fields. `requested` are the partitions that the request names,
@@ -263,7 +260,7 @@ impl FetchSessions {
         let fits = !topics.any(|topic| matches!(topic, TopicKey::Name(name) if name.len() > MAX_NAME_BYTES));
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if session_id != NO_SESSION
-                && let Entry::Occupied(slot) = lock(&self.state).slots.entry(session_id)
+                && let Entry::Occupied(slot) = self.state.lock().slots.entry(session_id)
                 && slot.get().owner == terms.owner
             {
                 slot.remove();
@@ -271,11 +268,11 @@ impl FetchSessions {
             let kind = if epoch == FINAL_EPOCH || !fits { Kind::Sessionless } else { Kind::WantsSession(Box::new(terms)) };
             return Ok(FetchContext { wanted: requested, kind });
         }
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let slot =
             state.slots.get_mut(&session_id).filter(|slot| fits && slot.owner == terms.owner).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let shared = Arc::clone(&slot.session);
-        let mut session = lock(&shared);
+        let mut session = shared.lock();
         if session.epoch != epoch {
             if epoch == HURRY_EPOCH && terms.is_privileged && session.viewpoint.follower == terms.viewpoint.follower {
                 session.news.hurry();
@@ -314,7 +311,7 @@ impl FetchSessions {
                 (id, results)
             }
             Kind::Incremental(session, _) => {
-                let mut session = lock(session);
+                let mut session = session.lock();
                 results.retain(|(topic, data)| {
                     let Some(&at) = session.index.get(&(topic.clone(), data.partition_index)) else { return true };
                     session.is_news(at, data)
@@ -330,7 +327,7 @@ impl FetchSessions {
         if self.max_sessions == 0 {
             return NO_SESSION;
         }
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.slots.len() >= self.max_sessions && !state.evict(is_privileged, wanted.len(), now_ms) {
             return NO_SESSION;
         }

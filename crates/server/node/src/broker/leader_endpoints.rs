@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::Collect;
 use ottla_log::metadata::image::MetadataImage;
 
 use crate::broker::context::Broker;
@@ -23,7 +24,7 @@ pub(crate) fn of<T>(
     leaders: Vec<i32>,
     make: impl Fn(i32, String, i32, Option<String>) -> T,
 ) -> Vec<T> {
-    let leaders: BTreeSet<i32> = leaders.into_iter().collect();
+    let leaders: BTreeSet<i32> = leaders.into_iter().collect_set();
     leaders
         .into_iter()
         .filter_map(|id| {

@@ -4,8 +4,8 @@
 //! this state grow faster than `MAX_WARNINGS` allows.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::request_context::RequestContext;
@@ -44,7 +44,7 @@ impl RejectedRecords {
     }
 
     fn admit(&self, now_ms: u64, topic: &str, code: ErrorCode) -> bool {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut period = self.0.lock();
         if period.logged.is_empty() || now_ms.saturating_sub(period.start_ms) >= PERIOD_MS {
             *period = Period { start_ms: now_ms, logged: BTreeSet::new() };
         }

@@ -3,9 +3,10 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::task::AbortHandle;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::api_key::{Api, ApiKey};
@@ -128,13 +129,13 @@ pub struct ConnectionFacts {
 impl ConnectionFacts {
     /// Notes that `task` serves the connection from now on.
     pub(crate) fn begin(&self, now: Instant, task: AbortHandle) {
-        self.last_used.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(now);
+        self.last_used.lock().get_or_insert(now);
         let _ = self.task.set(task);
     }
 
     /// Notes that a request has arrived.
     pub(crate) fn used(&self, at: Instant) {
-        *self.last_used.lock().unwrap_or_else(PoisonError::into_inner) = Some(at);
+        *self.last_used.lock() = Some(at);
     }
 
     pub(crate) fn set_produce_waits(&self, waits: bool) {
@@ -154,7 +155,7 @@ impl ConnectionFacts {
     }
 
     pub(crate) fn last_used(&self) -> Option<Instant> {
-        *self.last_used.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.last_used.lock()
     }
 
     /// Ends the connection, even during a request. Returns false if it has already ended.
@@ -174,10 +175,10 @@ impl ConnectionFacts {
     }
 
     pub(crate) fn set_telemetry_instance(&self, id: Uuid) {
-        *self.telemetry_instance.lock().unwrap_or_else(PoisonError::into_inner) = Some(id);
+        *self.telemetry_instance.lock() = Some(id);
     }
 
     pub(crate) fn telemetry_instance(&self) -> Option<Uuid> {
-        *self.telemetry_instance.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.telemetry_instance.lock()
     }
 }

@@ -1,6 +1,7 @@
 //! Gathers what a broker knows of its bucket, for `ottla health` and the metrics. It asks neither
 //! the store nor a disk.
 
+use ottla_wire::internal::SharedSort;
 use ottla_tiered_storage::report::{PartitionReport, Sizes, TierReport};
 use ottla_wire::common::topic_partition::TopicPartition;
 
@@ -15,7 +16,7 @@ pub(crate) fn of_broker(broker: &Broker, is_wanted: impl Fn(&TopicPartition) -> 
     let wanted = status.partitions.iter().filter(|it| is_wanted(&it.topic_partition));
     let partitions = wanted.map(|it| (it.topic_partition.clone(), of_partition(broker, it)));
     let mut partitions: Vec<_> = partitions.filter(|(_, report)| *report != PartitionReport::default()).collect();
-    partitions.sort_by(|a, b| a.0.cmp(&b.0));
+    partitions.shared_sort_by(|a, b| a.0.cmp(&b.0));
     Some(TierReport { refused, problem: status.problem, backup: broker.backup_status(), partitions })
 }
 

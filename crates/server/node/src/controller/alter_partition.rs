@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration, TopicImage};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::replay;
@@ -92,7 +93,7 @@ impl Controller {
         let members = members(wanted);
         let isr: Vec<i32> = members.iter().map(|member| member.broker_id).collect();
         let is_subset = isr.iter().all(|id| partition.replicas.contains(id));
-        let is_distinct = isr.iter().collect::<BTreeSet<_>>().len() == isr.len();
+        let is_distinct = isr.iter().collect_set().len() == isr.len();
         if !is_subset || !is_distinct || !isr.contains(&partition.leader) {
             return Err(ErrorCode::InvalidRequest);
         }

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::SharedSort;
 use ottla_balance::Name;
 use ottla_balance::marks::{self, OF_CONTROLLER};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
@@ -111,7 +112,7 @@ impl Controller {
         let topic = self.image.topics.topic(&one.name.topic)?;
         let partition = topic.partition(one.name.partition).filter(|it| it.is_reassigning())?;
         let (mut replicas, target) = before_and_after(partition);
-        replicas.sort_by_key(|id| one.from.iter().position(|other| other == id));
+        replicas.shared_sort_by_key(|id| one.from.iter().position(|other| other == id));
         let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         for &new in partition.adding_replicas.iter().filter(|id| partition.isr.contains(id)) {
             let is_dispensable = |id: i32| !partition.isr.contains(&id) && (!target.contains(&id) || !acceptable(id));

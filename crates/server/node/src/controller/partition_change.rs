@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_wire::internal::Collect;
 use ottla_wire::common::uuid::Uuid;
 use ottla_log::metadata::features::MetadataVersion;
 use ottla_log::metadata::image::{LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE, PartitionRegistration};
@@ -115,7 +116,7 @@ impl PartitionChange<'_> {
         if self.target_isr.len() >= self.min_isr {
             return Vec::new();
         }
-        let candidates: BTreeSet<i32> = self.partition.elr.iter().chain(&self.partition.isr).copied().collect();
+        let candidates: BTreeSet<i32> = self.partition.elr.iter().chain(&self.partition.isr).copied().collect_set();
         let eligible = |id: &i32| self.target_replicas.contains(id) && !self.target_isr.contains(id) && !self.unclean_shutdown.contains(id);
         candidates.into_iter().filter(eligible).collect()
     }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::internal::Stall;
 use ottla_log::internal::damage::report::{DamageReport, DamagedRange};
 use ottla_log::internal::damage::{Discoveries, discoveries};
@@ -34,26 +34,18 @@ pub(crate) struct Repairs {
 }
 
 impl Repairs {
-    fn cases(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Case>> {
-        self.cases.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn scrubs_answered(&self) -> MutexGuard<'_, BTreeMap<usize, u64>> {
-        self.scrubs_answered.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn note(&self, topic_partition: &TopicPartition, is_damaged: bool) {
         if is_damaged {
-            self.cases().entry(topic_partition.clone()).or_default();
+            self.cases.lock().entry(topic_partition.clone()).or_default();
         } else {
-            self.cases().remove(topic_partition);
+            self.cases.lock().remove(topic_partition);
         }
     }
 
     /// Notes why a log's repair has failed, and whether its readers should give up. Returns whether the
     /// advice is new.
     pub(crate) fn advise(&self, topic_partition: &TopicPartition, advice: &str, is_lost: bool) -> bool {
-        let mut cases = self.cases();
+        let mut cases = self.cases.lock();
         let Some(case) = cases.get_mut(topic_partition) else { return false };
         case.is_lost = is_lost;
         case.advice.replace(advice.to_owned()).as_deref() != Some(advice)
@@ -61,26 +53,26 @@ impl Repairs {
 
     /// Returns whether no other replica has been able to give what a log lacks.
     pub(crate) fn is_lost(&self, topic_partition: &TopicPartition) -> bool {
-        self.cases().get(topic_partition).is_some_and(|case| case.is_lost)
+        self.cases.lock().get(topic_partition).is_some_and(|case| case.is_lost)
     }
 
     pub(crate) fn damaged_logs(&self) -> usize {
-        self.cases().len()
+        self.cases.lock().len()
     }
 
     pub(crate) fn note_scrubbed(&self, dir: usize, requests: u64) {
-        self.scrubs_answered().insert(dir, requests);
+        self.scrubs_answered.lock().insert(dir, requests);
     }
 
     /// It may wait for a disk, but leaves out one that is known to hang.
     pub(crate) fn report(&self, log_dirs: &LogDirs, now_ms: i64) -> DamageReport {
         // Read first, so that the damage includes all that these scrubs have found.
-        let (scrubs_requested, answered) = (*self.scrubs_requested.borrow(), self.scrubs_answered().clone());
+        let (scrubs_requested, answered) = (*self.scrubs_requested.borrow(), self.scrubs_answered.lock().clone());
         let online = log_dirs.directories().into_iter().enumerate().filter(|(_, dir)| dir.online);
         let scrubs_answered = online.map(|(dir, _)| answered.get(&dir).copied().unwrap_or(0)).min().unwrap_or(scrubs_requested);
         let mut damaged = Vec::new();
         for log in log_dirs.logs().iter().filter(|log| log.has_damage() && log.dir_health().stall() == Stall::None) {
-            let advice = self.cases().get(log.topic_partition()).and_then(|case| case.advice.clone());
+            let advice = self.cases.lock().get(log.topic_partition()).and_then(|case| case.advice.clone());
             damaged.extend(log.damage().iter().map(|damage| DamagedRange {
                 partition: log.topic_partition().to_string(),
                 description: format!("{} {damage}", damage.path.display()),

@@ -5,9 +5,10 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::internal::{is_any_stalled, step};
 
 /// How long one item may take while a disk is stalled.
@@ -71,7 +72,7 @@ impl<W: Work> State<W> {
 
 impl<W: Work> Round<W> {
     fn state(&self) -> MutexGuard<'_, State<W>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn start_helper(self: &Arc<Self>) {

@@ -14,9 +14,10 @@
 //! over another connection. In Kafka it waits for that response, by default up to 500 ms.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::internal::Task;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -132,7 +133,7 @@ struct Inbox {
 
 impl Inbox {
     fn changes(&self) -> MutexGuard<'_, BTreeMap<PartitionKey, Change>> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changes.lock()
     }
 
     /// Waits for a partition to follow.
@@ -192,7 +193,7 @@ impl Fetchers {
     /// Has each partition fetched from its present leader, if it follows one. Called after every
     /// change of the partitions, with all of them at once.
     pub fn assign<'a>(&self, partitions: impl IntoIterator<Item = &'a Arc<Partition>>) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let state = &mut *state;
         if state.is_stopped {
             return;
@@ -255,7 +256,7 @@ impl Fetchers {
     /// Ends all fetchers.
     pub async fn stop(&self) {
         let mut tasks = {
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state.lock();
             state.is_stopped = true;
             std::mem::take(&mut state.tasks)
         };

@@ -13,9 +13,10 @@
 use std::collections::{HashMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::internal::Task;
 use tokio::runtime::Handle;
 use ottla_wire::common::clock::Clock;
@@ -49,7 +50,7 @@ impl GroupCommit {
         let mut log_dir = log.dir();
         log_dir.pop();
         let new_queue = || Arc::new(Queue { runtime: runtime.clone(), clock: Arc::clone(&self.clock), state: Mutex::default() });
-        let queue = Arc::clone(self.queues.lock().unwrap_or_else(PoisonError::into_inner).entry(log_dir).or_insert_with(new_queue));
+        let queue = Arc::clone(self.queues.lock().entry(log_dir).or_insert_with(new_queue));
         let timer = Arc::new(FlushTimer { queue: Arc::clone(&queue), log: Arc::downgrade(&log), at_ms: AtomicU64::new(UNPLANNED) });
         log.sync_by(Arc::new(PartitionSyncer { queue, partition: Arc::downgrade(partition), timer }));
     }
@@ -144,7 +145,7 @@ struct QueueState {
 impl Queue {
     fn push(self: &Arc<Self>, job: Job) {
         {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.jobs.push_back(job);
             if state.threads == THREADS {
                 return;
@@ -159,7 +160,7 @@ impl Queue {
         let mut again = None;
         loop {
             let job = {
-                let mut state = self.state();
+                let mut state = self.state.lock();
                 // It goes to the end, so that busy partitions do not keep others waiting.
                 state.jobs.extend(again);
                 let Some(job) = state.jobs.pop_front() else {
@@ -172,9 +173,6 @@ impl Queue {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[cfg(test)]

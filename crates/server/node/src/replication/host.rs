@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use tokio::sync::Notify;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -64,7 +65,7 @@ impl Host {
 
     /// Returns the partitions for which work was left because their disk was stalled.
     pub(super) fn behind(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
-        self.behind.lock().unwrap_or_else(PoisonError::into_inner)
+        self.behind.lock()
     }
 
     /// Has the partition looked at again as soon as its disk answers or has failed.
@@ -74,16 +75,16 @@ impl Host {
 
     /// Notes that a tiered partition has a new follower, which would rather skip the active segment.
     pub(super) fn want_upload(&self, topic_partition: &TopicPartition) {
-        self.wanted_uploads.lock().unwrap_or_else(PoisonError::into_inner).insert(topic_partition.clone());
+        self.wanted_uploads.lock().insert(topic_partition.clone());
     }
 
     pub(super) fn take_wanted_uploads(&self) -> BTreeSet<TopicPartition> {
-        std::mem::take(&mut *self.wanted_uploads.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.wanted_uploads.lock())
     }
 
     /// Returns the newest image. The partitions may not know all of it yet.
     pub fn image(&self) -> Arc<MetadataImage> {
-        Arc::clone(&self.image.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.image.read())
     }
 
     /// Has this broker lead and follow only while the image contains its registration with this id.
@@ -112,7 +113,7 @@ impl Host {
     pub(crate) fn set_image(&self, image: &Arc<MetadataImage>) -> bool {
         self.leader_throttle.update(image, self.broker_id);
         self.follower_throttle.update(image, self.broker_id);
-        *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(image);
+        *self.image.write() = Arc::clone(image);
         let incarnation_id = self.incarnation_id.get();
         let own = image.cluster.broker(self.broker_id).filter(|broker| incarnation_id.is_none_or(|id| *id == broker.incarnation_id));
         if let Some(own) = own {
@@ -134,13 +135,13 @@ impl Host {
 
     /// Notes that the leader of a partition wants another ISR.
     pub(crate) fn want_isr_change(&self, partition: &TopicPartition) {
-        self.isr_changes.lock().unwrap_or_else(PoisonError::into_inner).insert(partition.clone());
+        self.isr_changes.lock().insert(partition.clone());
         self.isr_changes_wanted.notify_one();
     }
 
     /// Returns the partitions that were noted since the last call.
     pub(crate) fn take_isr_changes(&self) -> BTreeSet<TopicPartition> {
-        std::mem::take(&mut *self.isr_changes.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.isr_changes.lock())
     }
 
     /// Waits until a partition is noted.

@@ -31,8 +31,9 @@ mod tiering;
 
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_log::metadata::image::{ClusterImage, PartitionRegistration};
@@ -431,7 +432,7 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     fn gaps(&self) -> MutexGuard<'_, Gaps> {
-        self.gaps.lock().unwrap_or_else(PoisonError::into_inner)
+        self.gaps.lock()
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State<L>> {
@@ -521,7 +522,7 @@ impl<L: ReplicaLog> State<L> {
             self.followers = None;
         } else {
             let is_new_leader = is_new_leader || self.followers.is_none();
-            let followers = self.followers.get_or_insert_default().get_mut().unwrap_or_else(PoisonError::into_inner);
+            let followers = self.followers.get_or_insert_default().get_mut();
             followers.register(host.broker_id, registration, is_new);
             if begins_epoch || is_new_leader {
                 followers.begin_epoch(&registration.isr, log_end_offset, is_new_leader, host.clock.monotonic_ms());
@@ -545,11 +546,11 @@ impl<L: ReplicaLog> State<L> {
     }
 
     fn followers(&self) -> Option<MutexGuard<'_, Followers>> {
-        self.followers.as_ref().map(|followers| followers.lock().unwrap_or_else(PoisonError::into_inner))
+        self.followers.as_ref().map(|followers| followers.lock())
     }
 
     fn followers_mut(&mut self) -> Option<&mut Followers> {
-        self.followers.as_mut().map(|followers| followers.get_mut().unwrap_or_else(PoisonError::into_inner))
+        self.followers.as_mut().map(|followers| followers.get_mut())
     }
 
     fn moment<'a>(&'a self, host: &Host, log: &L, cluster: &'a ClusterImage) -> Moment<'a> {

@@ -23,8 +23,9 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use tracing::{debug, error, info, warn};
 
 use self::changes::{Arrears, Change};
@@ -169,7 +170,7 @@ impl Replicas {
     /// UNKNOWN_TOPIC_OR_PARTITION if the cluster has no such partition, and with
     /// NOT_LEADER_OR_FOLLOWER if it has no replica here.
     pub fn partition(&self, topic: &str, partition: i32) -> Result<Arc<Partition>, ErrorCode> {
-        let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
+        let topics = self.topics.read();
         if let Some(found) = topics.get(topic).and_then(|hosted| hosted.partitions.get(&partition)) {
             return Ok(Arc::clone(found));
         }
@@ -182,29 +183,25 @@ impl Replicas {
 
     /// Returns all partitions on this broker in any order.
     pub fn partitions(&self) -> Vec<Arc<Partition>> {
-        let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
+        let topics = self.topics.read();
         topics.values().flat_map(|hosted| hosted.partitions.values().cloned()).collect()
     }
 
     /// Returns the partitions whose ISR must be checked; see [`Partition::take_lag`].
     pub(super) fn take_lagging(&self) -> Vec<Arc<Partition>> {
-        let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
+        let topics = self.topics.read();
         topics.values().flat_map(|hosted| hosted.partitions.values()).filter(|partition| partition.take_lag()).cloned().collect()
     }
 
     /// Returns the last image that was applied to the partitions. Coordinators use this one,
     /// because `broker::image()` is updated later, after all publishers.
     pub fn image(&self) -> Arc<MetadataImage> {
-        Arc::clone(&self.image.read().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    fn lost(&self) -> MutexGuard<'_, BTreeSet<PartitionKey>> {
-        self.lost.lock().unwrap_or_else(PoisonError::into_inner)
+        Arc::clone(&self.image.read())
     }
 
     /// Returns the directory that the controller should know for a replica, if there is one.
     pub(crate) fn directory_to_report(&self, partition: &Partition) -> Option<Uuid> {
-        if self.lost().contains(&key_of(partition)) || self.tiers.is_refused(key_of(partition)) {
+        if self.lost.lock().contains(&key_of(partition)) || self.tiers.is_refused(key_of(partition)) {
             return Some(directory::LOST);
         }
         // A log that is online and not in use is a copy of one in an offline directory, and may be
@@ -250,7 +247,7 @@ impl Replicas {
         }
         self.assign_fetchers(&missing);
         // An image that is being applied may take long, and the next call tries again.
-        let Ok(_changing) = self.changing.try_lock() else { return };
+        let Some(_changing) = self.changing.try_lock() else { return };
         let image = self.image();
         let wanted = missing.iter().filter(|partition| !partition.is_stalled() && self.can_open_log(partition));
         self.change_all(&image, wanted.map(|partition| (Change::OpenLog, partition.topic_partition().clone())).collect());
@@ -258,7 +255,7 @@ impl Replicas {
 
     fn can_open_log(&self, partition: &Partition) -> bool {
         let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
-        self.log_dirs.can_create(partition.topic_partition(), assigned) && !self.lost().contains(&key_of(partition))
+        self.log_dirs.can_create(partition.topic_partition(), assigned) && !self.lost.lock().contains(&key_of(partition))
     }
 
     /// Returns whether the partition has got a log.
@@ -291,7 +288,7 @@ impl Replicas {
     /// record when the file behind a config's reference appears.
     fn renew_log_defaults(&self, image: &MetadataImage) -> bool {
         let new = (self.log_configs)(image, "");
-        let mut known = self.log_defaults.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.log_defaults.lock();
         std::mem::replace(&mut *known, Arc::clone(&new)) != new
     }
 
@@ -376,7 +373,7 @@ impl Replicas {
             return None;
         }
         let existing = {
-            let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
+            let topics = self.topics.read();
             topics.get(&topic.name).filter(|hosted| hosted.id == topic.id).and_then(|hosted| hosted.partitions.get(&index).cloned())
         };
         if let Some(partition) = existing {
@@ -393,7 +390,7 @@ impl Replicas {
         partition.set_max_decompressed_message_bytes((self.record_limits)(image, &topic.name));
         self.share_syncs(&partition);
         let replaced = {
-            let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+            let mut topics = self.topics.write();
             // A disk may have held this thread up while later images were applied.
             self.host.image().topics.topic_by_id(topic.id)?;
             let new = || HostedTopic { id: topic.id, partitions: HashMap::new() };
@@ -440,7 +437,7 @@ impl Replicas {
         let is_missing = || self.log_dirs.has_offline_directory() && self.log_dirs.directory_of(topic_partition).is_none();
         if !self.loaded.load(Ordering::SeqCst) && may_lead(registration, self.host.broker_id) && is_missing() {
             warn!("{topic_partition} is offline, because its log may be in an offline directory; mend that, or remove it from log.dirs");
-            self.lost().insert((topic.id, topic_partition.partition));
+            self.lost.lock().insert((topic.id, topic_partition.partition));
             return None;
         }
         let config = (self.log_configs)(image, &topic.name);
@@ -472,7 +469,7 @@ impl Replicas {
     /// `None` if its topic was deleted.
     fn remove(&self, topic: &str, index: i32, topic_id: Option<Uuid>) {
         let removed = {
-            let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+            let mut topics = self.topics.write();
             let Some(hosted) = topics.get_mut(topic) else { return };
             let removed = hosted.partitions.remove(&index);
             if hosted.partitions.is_empty() {
@@ -485,7 +482,7 @@ impl Replicas {
         let log = self.log_dirs.log(partition.topic_partition()).filter(|_| topic_id == Some(partition.topic_id()));
         let kept = log.filter(|log| partition.agreement.may_have_last_copy(log));
         partition.set_gone();
-        self.lost().remove(&key_of(&partition));
+        self.lost.lock().remove(&key_of(&partition));
         self.tiers.set_refused(key_of(&partition), false);
         self.assign_fetchers([&partition]);
         if let Some(log) = kept {
@@ -516,7 +513,7 @@ impl Publisher for Replicas {
     }
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let registration_changed = self.host.set_image(image);
         if self.loaded.load(Ordering::SeqCst) {
             if self.host.is_registered() {
@@ -529,7 +526,7 @@ impl Publisher for Replicas {
         } else if self.host.is_registered() {
             self.apply_first(image);
         }
-        *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(image);
+        *self.image.write() = Arc::clone(image);
     }
 }
 

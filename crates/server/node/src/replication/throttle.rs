@@ -10,8 +10,8 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 
@@ -76,7 +76,7 @@ impl Throttle {
 
     pub fn record(&self, bytes: usize, now_ms: u64) {
         let (second, bytes) = (now_ms / 1000, bytes as u64);
-        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = self.used.lock();
         match used.back_mut() {
             Some((latest, sum)) if *latest == second => *sum += bytes,
             _ => used.push_back((second, bytes)),
@@ -92,7 +92,7 @@ impl Throttle {
         if limit == NO_LIMIT {
             return false;
         }
-        let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let used = self.used.lock();
         let recent = used.iter().filter(|&&(second, _)| second + MEMORY_S > now_ms / 1000);
         let (oldest, sum) = recent.fold((u64::MAX, 0), |(oldest, sum), &(second, bytes)| (oldest.min(second), sum + bytes));
         let elapsed_ms = now_ms.saturating_sub(oldest.saturating_mul(1000)).max(1000);

@@ -17,8 +17,9 @@ pub(crate) mod news;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 
 use news::Watch;
@@ -71,7 +72,7 @@ impl Waiter {
     }
 
     fn turn(&self) -> MutexGuard<'_, Turn> {
-        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
+        self.turn.lock()
     }
 
     /// Wakes the waiter if `first` is `None` and takes its place, or else has `first` wake it.
@@ -169,7 +170,7 @@ impl WaiterSet {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiters> {
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiters.lock()
     }
 }
 

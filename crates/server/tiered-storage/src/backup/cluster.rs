@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use bytes::Bytes;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
@@ -221,7 +222,7 @@ impl Positions {
         let folder = positions_folder(cluster_id, broker_id);
         let mut versions = store.list(&folder).await?;
         let (previous_name, previous) = store.newest::<Positions>(&versions).await?.sound.unwrap_or_default();
-        let present: BTreeSet<_> = self.present.iter().map(|it| (it.topic_id, it.partition)).collect();
+        let present: BTreeSet<_> = self.present.iter().map(|it| (it.topic_id, it.partition)).collect_set();
         let now_ms = self.time_ms;
         self.gone.extend(previous.gone.into_iter().chain(previous.present.into_iter().map(|position| (now_ms, position))));
         self.gone.retain(|(since_ms, it)| now_ms.saturating_sub(*since_ms) <= grace_ms && !present.contains(&(it.topic_id, it.partition)));

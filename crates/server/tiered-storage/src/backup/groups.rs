@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use ottla_wire::common::topic_name::{CONSUMER_OFFSETS, SHARE_GROUP_STATE};
@@ -172,7 +173,7 @@ pub(super) async fn fit(
     partitions: &[RestoredPartition],
     now_ms: i64,
 ) -> Result<Vec<(String, Vec<String>)>> {
-    logs.sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
+    logs.shared_sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
     let entries = read(store, logs, i64::MAX, i64::MAX).await?;
     let mut fitting = Fitting {
         by_name: partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect(),

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_wire::internal::SharedSort;
 use futures_util::FutureExt;
 use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
 use ottla_log::metadata::record::VersionedRecord;
@@ -129,7 +130,7 @@ pub async fn restore(store: &Store, nodes: &[Node], plan: &mut Plan, users: &[Ve
     // The backups of deleted topics go after their grace time.
     partitions.retain(|it| present.as_ref().is_none_or(|present| present.topics.topic_by_id(it.topic_id).is_some()));
     // A later backup cannot stand in for these, so they are read before there can be one.
-    partitions.sort_by_key(|it| !it.has_source_offsets);
+    partitions.shared_sort_by_key(|it| !it.has_source_offsets);
     for partition in partitions {
         let Some(placed) = image.topics.partition(&partition.topic, partition.partition) else { continue };
         let dirs: Vec<_> =

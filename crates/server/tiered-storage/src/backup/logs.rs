@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use bytes::Bytes;
 use ottla_log::storage::log::{FetchIsolation, Log};
 use ottla_wire::common::random::Random;
@@ -319,7 +320,7 @@ pub async fn back_up(
     }
     let index = Index { time_ms: now_ms, is_encrypted, log_start_offset, ..growing.into_index() };
     store.put(&index_name(&folder, leader_epoch, next_number(&indexes, now_ms)), &index).await?;
-    let kept: BTreeSet<&String> = previous.pieces.iter().chain([&previous_name]).collect();
+    let kept: BTreeSet<&String> = previous.pieces.iter().chain([&previous_name]).collect_set();
     names.retain(|name| !kept.contains(name));
     store.delete(&names).await
 }

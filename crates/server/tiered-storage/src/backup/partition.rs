@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use ottla_log::storage::inspect::snapshot_producers;
@@ -293,7 +294,7 @@ fn last_epoch(history: &History) -> i32 {
 fn last_few(listed: &[ListedSegment]) -> Vec<ListedSegment> {
     const FEW: usize = 4;
     let mut by_time: Vec<usize> = (0..listed.len()).collect();
-    by_time.sort_by_key(|&at| listed[at].modified_ms);
+    by_time.shared_sort_by_key(|&at| listed[at].modified_ms);
     let from = listed.len().saturating_sub(FEW);
     (0..listed.len()).filter(|at| *at >= from || by_time[from..].contains(at)).map(|at| listed[at].clone()).collect()
 }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use futures_util::FutureExt;
 use ottla_log::metadata::features::{LATEST_METADATA_VERSION, MetadataVersion};
 use ottla_log::metadata::image::{
@@ -216,7 +217,7 @@ impl Plan {
             image.cluster.brokers.insert(id, Arc::new(broker));
         }
         image.producer_ids.next_producer_id = Some(image.producer_ids.next_producer_id.unwrap_or(0).saturating_add(PRODUCER_ID_STEP));
-        let ids: BTreeMap<&str, Uuid> = self.partitions.iter().map(|it| (it.topic.as_str(), it.topic_id)).collect();
+        let ids: BTreeMap<&str, Uuid> = self.partitions.iter().map(|it| (it.topic.as_str(), it.topic_id)).collect_map();
         let mut records = snapshot::records(&image);
         records.retain_mut(|record| match &mut record.record {
             MetadataRecord::Topic(topic) => ids.get(topic.name.as_str()).map(|id| topic.topic_id = *id).is_some(),
@@ -441,7 +442,7 @@ fn positions(backup: &Backup, partitions: &[RestoredPartition], configs: Configs
         };
         (it.complete_until_ms.min(time_ms), position)
     });
-    let deleted: BTreeSet<Uuid> = backup.metadata.deleted.iter().map(|topic| topic.id).collect();
+    let deleted: BTreeSet<Uuid> = backup.metadata.deleted.iter().map(|topic| topic.id).collect_set();
     let gone = backup.positions.values().filter(|(_, position)| deleted.contains(&position.topic_id)).copied();
     Positions { time_ms, present: Vec::new(), gone: restored.chain(gone).collect(), configs }
 }

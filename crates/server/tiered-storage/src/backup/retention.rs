@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
 use ottla_log::metadata::config::{self, UpdateMode, synonyms};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_log::metadata::record::VersionedRecord;
@@ -166,7 +167,7 @@ pub(super) fn restore(
         let known = protection.into_iter().chain(values.into_iter().filter_map(|(_, value)| value));
         let Some(old) = known.reduce(|first, second| setting.merge(&first, &second)) else { continue };
 
-        let dynamic: BTreeSet<_> = new_brokers.iter().map(|&id| setting.in_image(image, id)).collect();
+        let dynamic: BTreeSet<_> = new_brokers.iter().map(|&id| setting.in_image(image, id)).collect_set();
         for (resource, value) in dynamic.iter().flatten().filter(|(_, value)| setting.deletes_more(value, &old)) {
             records.push(config_record(resource, name, &old));
             let whose = if resource.name.is_empty() { "all brokers".to_owned() } else { format!("broker {}", resource.name) };
@@ -211,8 +212,8 @@ fn old_value(setting: Setting, backup: &Backup, image: &MetadataImage, broker_id
 /// its own. Each has the value that protects them, or `None` for its safest one.
 fn protections(backup: &Backup, image: &MetadataImage, partitions: &[RestoredPartition]) -> BTreeMap<&'static str, Option<&'static str>> {
     let with_records = partitions.iter().filter(|it| it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic));
-    let with_records: BTreeSet<(&str, bool)> = with_records.map(|it| (it.topic.as_str(), it.index.is_some())).collect();
-    let compacted: BTreeSet<Uuid> = backup.positions.values().filter(|(_, it)| it.is_compacted).map(|(_, it)| it.topic_id).collect();
+    let with_records: BTreeSet<(&str, bool)> = with_records.map(|it| (it.topic.as_str(), it.index.is_some())).collect_set();
+    let compacted: BTreeSet<Uuid> = backup.positions.values().filter(|(_, it)| it.is_compacted).map(|(_, it)| it.topic_id).collect_set();
     let deleted = backup.metadata.deleted.iter().map(|topic| (topic.configs.clone(), compacted.contains(&topic.id)));
     let mut needed = BTreeMap::new();
     for (configs, is_compacted) in

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
 use futures_util::FutureExt;
 use ottla_wire::protocol::messages::{TransactionLogKey, TransactionLogValue};
 
@@ -49,7 +50,7 @@ async fn read(store: &Store, index: &Index) -> Result<Coordinated> {
 pub(super) async fn find(store: &Store, partitions: &[RestoredPartition], states: &[RestoredPartition]) -> Result<Vec<Torn>> {
     let parts = states.iter().filter_map(|state| state.index.as_ref()).map(|index| read(store, index).boxed()).collect();
     let coordinated: Coordinated = side_by_side(16, parts).await?.into_iter().flatten().collect();
-    let places: BTreeMap<_, usize> = partitions.iter().enumerate().map(|(at, it)| ((it.topic.as_str(), it.partition), at)).collect();
+    let places: BTreeMap<_, usize> = partitions.iter().enumerate().map(|(at, it)| ((it.topic.as_str(), it.partition), at)).collect_map();
     let mut producers: BTreeMap<i64, BTreeMap<usize, Producer>> = BTreeMap::new();
     for (at, partition) in partitions.iter().enumerate() {
         for producer in &partition.producers {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER};
 use ottla_log::metadata::record::MetadataRecord;
@@ -125,7 +126,7 @@ pub(super) async fn complete(
     let traces = traces(store, backup, &is_known).await?;
     // A broker that is long gone still names the topics of its time.
     let recent = backup.positions.values().filter(|(time_ms, _)| *time_ms >= backup.metadata.time_ms);
-    let recent: BTreeSet<Uuid> = recent.map(|(_, position)| position.topic_id).collect();
+    let recent: BTreeSet<Uuid> = recent.map(|(_, position)| position.topic_id).collect_set();
     let (mut records, mut unknown) = (Vec::new(), Vec::new());
     for trace in traces.into_values() {
         let Some(topic) = image.topics.topic_by_id(trace.id) else {

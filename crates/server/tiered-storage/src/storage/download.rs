@@ -1,8 +1,9 @@
 //! Downloads and checks the parts of a segment: its manifest, an index, or a block of its batches.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use ottla_object_storage::Buffer;
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::SharedSort;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use ottla_log::storage::inspect::snapshot_producers;
@@ -185,7 +186,7 @@ impl RemoteStorage {
             let (producer_id, producer_epoch) = (producer.producer_id, producer.producer_epoch);
             open.push(OpenTxn { producer_id, producer_epoch, coordinator_epoch: producer.coordinator_epoch, first_offset, is_aborted });
         }
-        open.sort_by_key(|txn| txn.first_offset);
+        open.shared_sort_by_key(|txn| txn.first_offset);
         Ok(open)
     }
 
@@ -216,7 +217,7 @@ impl RemoteStorage {
             }
         }
         found.retain(|txn| txn.first_offset < wanted.end && txn.last_offset >= wanted.start);
-        found.sort();
+        found.shared_sort();
         found.dedup();
         Ok(found)
     }

@@ -1,7 +1,7 @@
 //! Reads batches, timestamps and indexes of a remote segment through the cache.
 
 use std::ops::Range;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_object_storage::Buffer;
@@ -186,7 +186,7 @@ impl RemoteStorage {
 /// Notes where a read has ended. Returns the bytes that were read in a row, if it began where another
 /// had ended.
 fn note_read(opened: &Opened, offset: i64, next_offset: i64, bytes: u64) -> Option<u64> {
-    let mut ends = opened.read_ends.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut ends = opened.read_ends.lock();
     let earlier = ends.iter().position(|(end, _)| *end == offset).and_then(|at| ends.remove(at));
     let in_a_row = earlier.map(|(_, before)| before + bytes);
     ends.truncate(MAX_READ_ENDS - 1);

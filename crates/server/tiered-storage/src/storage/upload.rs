@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use ottla_object_storage::Buffer;
 use ottla_log::storage::fs;
@@ -122,7 +123,7 @@ impl Encoder {
         }
         data.aborted.retain(|txn| txn.first_offset <= segment.end_offset && txn.last_offset > segment.end_offset);
         data.aborted.extend_from_slice(&txn_index);
-        data.aborted.sort_by_key(|txn| txn.last_offset);
+        data.aborted.shared_sort_by_key(|txn| txn.last_offset);
 
         let mut key = None;
         if let Some(keys) = config.keys.as_ref().filter(|_| config.encrypts) {

@@ -6,13 +6,13 @@ mod proto_text;
 mod responses;
 mod server;
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ottla_sql::Engine;
 use ottla_sql_formats::HttpRegistry;
 use ottla_sql_language::ast::Statement;
+use ottla_wire::internal::Collect;
 use serde_json::json;
 
 use self::cluster::Cluster;
@@ -141,13 +141,7 @@ impl Run<'_> {
         if waits_for_query {
             self.wait_for_queries()?;
         }
-        Ok(case
-            .outputs
-            .iter()
-            .map(|record| &record.topic)
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .try_for_each(|it| self.check_outputs(it))?)
+        Ok(case.outputs.iter().map(|record| &record.topic).collect_set().into_iter().try_for_each(|it| self.check_outputs(it))?)
     }
 
     fn statements(&self, text: &str) -> Result<Vec<Json>, Stop> {

@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_wire::internal::SharedSort;
 
 use super::proto_text;
 use crate::compare::is_same;
@@ -47,7 +48,7 @@ pub(super) fn check_query(expected: &Json, entries: &[Json], is_protobuf: bool, 
     let mut rows: Vec<&Json> = entries.iter().filter(|entry| is_row(entry)).collect();
     // An expected row with more fields fits fewer rows, so it chooses first.
     let mut pairs: Vec<(&Json, &Json)> = wanted.iter().zip(&entries).collect();
-    pairs.sort_by_key(|(wanted, _)| std::cmp::Reverse(wanted["row"].members().map_or(0, |members| members.len())));
+    pairs.shared_sort_by_key(|(wanted, _)| std::cmp::Reverse(wanted["row"].members().map_or(0, |members| members.len())));
     for (wanted, entry) in pairs {
         let is_found = match is_row(wanted) && is_row(entry) {
             true => rows.iter().position(|row| has(wanted, row, statement)).map(|index| rows.swap_remove(index)).is_some(),

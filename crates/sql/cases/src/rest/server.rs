@@ -3,8 +3,10 @@
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
+
+use ottla_wire::internal::sync::Mutex;
 
 pub(super) const SERVICE_ID: &str = "default_";
 /// The time that the process gets to remove its data before it is killed.
@@ -53,7 +55,7 @@ impl Server {
         let ((sender, lines), last_line) = (mpsc::channel(), server.last_line.clone());
         let log = std::thread::spawn(move || {
             for line in log.into_iter().flat_map(|log| BufReader::new(log).lines().map_while(Result::ok)) {
-                *last_line.lock().unwrap_or_else(PoisonError::into_inner) = line;
+                *last_line.lock() = line;
             }
         });
         std::thread::spawn(move || {
@@ -78,7 +80,7 @@ impl Server {
 
     /// Returns a sentence to put after a failure, or nothing.
     pub(super) fn complaint(&self) -> String {
-        let line = self.last_line.lock().unwrap_or_else(PoisonError::into_inner);
+        let line = self.last_line.lock();
         if line.is_empty() { String::new() } else { format!(". The server's log ends: {line}") }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_sql_language::aliases::{SYNTHETIC_KEY, joined};
 use ottla_sql_language::ast::{Expr, ExprKind, Query};
 use ottla_sql_language::{Name, SqlError, SqlResult, is_pseudo_column, is_window_bound};
+use ottla_wire::internal::SharedSort;
 
 use crate::metastore::Metastore;
 use crate::source::Source;
@@ -105,7 +106,7 @@ impl Scope {
             let ExprKind::Column { source: None, name } = &node.kind else { return Ok(None) };
             let mut owners: Vec<_> = self.sources.iter().filter(|aliased| aliased.has(name)).map(|aliased| &aliased.alias).collect();
             if owners.len() > 1 {
-                owners.sort();
+                owners.shared_sort();
                 let choices = series(owners.iter().map(|owner| format!("{owner}.{name}")), "or");
                 let error = placed(node.place, format!("Column '{name}' is ambiguous. Could be {choices}."));
                 return Err(error.prefixed("Exception while preparing statement: "));

@@ -8,6 +8,7 @@ use ottla_sql_language::ast::{Expr, ExprKind};
 use ottla_sql_language::{
     Column, LogicalSchema, Name, Namespace, Place, SqlError, SqlResult, SqlType, Value, is_pseudo_column, is_window_bound, quoted,
 };
+use ottla_wire::internal::SharedSort;
 
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, Item};
@@ -78,7 +79,7 @@ pub(crate) fn take_key(selects: &mut Vec<Select>, schema: &LogicalSchema) -> Sql
     let (mut key, mut missing) = (Vec::new(), Vec::new());
     for column in schema.key() {
         let mut uses: Vec<_> = selects.extract_if(.., |(_, expression)| column_name(expression) == Some(&column.name)).collect();
-        uses.sort_by(|a, b| a.0.cmp(&b.0));
+        uses.shared_sort_by(|a, b| a.0.cmp(&b.0));
         if let Some((_, last)) = uses.last().filter(|(last, _)| *last != uses[0].0) {
             let (name, aliases) = (quoted(&column.name), series(uses.iter().map(|(alias, _)| alias), "and"));
             return refuse(

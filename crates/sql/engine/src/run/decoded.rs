@@ -6,11 +6,12 @@
 //! cause a miss.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use ottla_sql_functions::row_bytes;
 use ottla_sql_language::Column;
 use ottla_streams::{BoxError, Format};
+use ottla_wire::internal::sync::Mutex;
 
 use super::data::Values;
 
@@ -48,22 +49,18 @@ pub(super) fn remembering(plain: Format<Values>, columns: Vec<Column>) -> Format
 }
 
 impl Decoded {
-    fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn read(&self, topic: &str, bytes: Option<&[u8]>) -> Result<Option<Values>, BoxError> {
         let Some(large) = bytes.filter(|bytes| bytes.len() >= LEAST_BYTES) else { return self.plain.decode(topic, bytes) };
         let fingerprint = fingerprint(large);
-        let found = self.memory().take(fingerprint).filter(|entry| entry.bytes == large);
+        let found = self.memory.lock().take(fingerprint).filter(|entry| entry.bytes == large);
         let Some(entry) = found else { return self.plain.decode(topic, bytes) };
         let state = entry.state.clone();
-        self.memory().last_read = Some(entry);
+        self.memory.lock().last_read = Some(entry);
         Ok(Some(state))
     }
 
     fn write(&self, topic: &str, state: &Values, out: &mut Vec<u8>) -> Result<bool, BoxError> {
-        let last_read = self.memory().last_read.take();
+        let last_read = self.memory.lock().last_read.take();
         if let Some(unchanged) = last_read.filter(|entry| entry.state == *state) {
             out.extend_from_slice(&unchanged.bytes);
             self.keep(unchanged);
@@ -81,7 +78,7 @@ impl Decoded {
 
     fn keep(&self, entry: Entry) {
         let fingerprint = fingerprint(&entry.bytes);
-        let mut memory = self.memory();
+        let mut memory = self.memory.lock();
         memory.take(fingerprint);
         if memory.memory_bytes + entry.memory_bytes > MEMORY_BYTES {
             *memory = Memory::default();

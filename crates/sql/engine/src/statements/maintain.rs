@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_sql_language::ast::{Identifier, SourceKind};
 use ottla_sql_language::{Column, SqlResult, SqlType, is_system_column, quoted};
+use ottla_wire::internal::SharedSort;
 
 use super::change::{Change, Situation};
 use crate::catalog::Catalog;
@@ -38,7 +39,7 @@ pub(crate) fn drop_source(
     }
     let inserts = |test: &dyn Fn(&PersistentQuery) -> bool| {
         let mut ids: Vec<_> = catalog.queries.values().filter(|query| query.is_insert && test(query)).map(|query| &query.id).collect();
-        ids.sort();
+        ids.shared_sort();
         commas(ids)
     };
     let readers = inserts(&|query| query.sources.iter().any(|read| read.name == *name));

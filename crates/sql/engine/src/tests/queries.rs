@@ -143,7 +143,7 @@ fn no_record_is_skipped_while_the_registry_is_down() {
     let Ok(Statement::InsertValues(insert)) = rig.engine.parse("INSERT INTO s VALUES (7);") else { panic!("no INSERT") };
     let record = rig.engine.insert_values(&insert, &rig.session, 0).unwrap();
     let mut run = rig.start("O");
-    *rig.registry.is_down.lock().unwrap() = true;
+    *rig.registry.is_down.lock() = true;
     let outcome = run.driver.pipe("s", RawRecord::new(None, record.value.map(Into::into), 0));
     assert!(matches!(outcome, Err(StreamsError::Unavailable(_))), "{outcome:?}");
     assert_eq!((run.driver.counters().unreadable, run.incidents()), (0, vec![]));

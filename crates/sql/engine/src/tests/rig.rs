@@ -1,12 +1,14 @@
 //! An engine with topics and a registry in memory, and its queries on the test driver.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use ottla_sql_formats::{MemoryRegistry, RegistryError, SchemaId, SchemaRegistry, SchemaText, StoredSchema};
 use ottla_sql_language::SqlResult;
 use ottla_sql_language::ast::{Query, SourceKind, Statement};
 use ottla_streams::{Bytes, RawRecord, TestDriver};
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 
 use crate::processing_log::row_text;
 use crate::{
@@ -23,7 +25,7 @@ pub(super) struct Registry {
 
 impl SchemaRegistry for Registry {
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
-        if *self.is_down.lock().unwrap() { Err(RegistryError::Unavailable("no answer".into())) } else { self.inner.schema(id, subject) }
+        if *self.is_down.lock() { Err(RegistryError::Unavailable("no answer".into())) } else { self.inner.schema(id, subject) }
     }
 
     fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError> {
@@ -35,7 +37,7 @@ impl SchemaRegistry for Registry {
     }
 
     fn check(&self, subject: &str, _: &SchemaText) -> Result<(), RegistryError> {
-        if *self.refused.lock().unwrap() == subject { Err(RegistryError::Refused("incompatible".into())) } else { Ok(()) }
+        if *self.refused.lock() == subject { Err(RegistryError::Refused("incompatible".into())) } else { Ok(()) }
     }
 
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
@@ -65,7 +67,7 @@ impl Rig {
     }
 
     pub(super) fn refuse_schemas(&self, subject: &str) {
-        *self.registry.refused.lock().unwrap() = subject.to_owned();
+        *self.registry.refused.lock() = subject.to_owned();
     }
 
     pub(super) fn run(&mut self, script: &str) {
@@ -135,16 +137,16 @@ impl Rig {
 
 pub(super) fn log() -> (Arc<Mutex<Vec<Incident>>>, ProcessingLog) {
     let incidents = Arc::new(Mutex::new(Vec::new()));
-    (incidents.clone(), Arc::new(move |incident| incidents.lock().unwrap().push(incident)))
+    (incidents.clone(), Arc::new(move |incident| incidents.lock().push(incident)))
 }
 
 fn rows(query: &TransientQuery, records: &[&str]) -> Vec<OutputRow> {
     let rows = Arc::new(Mutex::new(Vec::new()));
     let taken = rows.clone();
-    let mut driver = TestDriver::new(|app| query.build(app, &log().1, Arc::new(move |row| taken.lock().unwrap().push(row))));
+    let mut driver = TestDriver::new(|app| query.build(app, &log().1, Arc::new(move |row| taken.lock().push(row))));
     records.iter().for_each(|records| pipe(&mut driver, records));
     driver.end_input();
-    rows.lock().unwrap().clone()
+    rows.lock().clone()
 }
 
 /// Sends records that are written as `TOPIC KEY=VALUE@TIME KEY=VALUE …`.
@@ -189,11 +191,11 @@ impl Run {
     pub(super) fn pull(&mut self, pull: &PullQuery) -> Vec<String> {
         let mut found = pull.rows(self.driver.store(pull.typed_store()).unwrap(), &log().1);
         let mut rows: Vec<_> = std::iter::from_fn(|| found.step(None)).filter_map(Result::unwrap).map(|row| row_text(&row)).collect();
-        rows.sort();
+        rows.shared_sort();
         rows
     }
 
     pub(super) fn incidents(&self) -> Vec<Incident> {
-        self.incidents.lock().unwrap().clone()
+        self.incidents.lock().clone()
     }
 }

@@ -116,7 +116,7 @@ fn outcome(query: &PersistentQuery, has_shortcut: bool, seed: u64) -> Outcome {
     let random = &mut Random::new(seed);
     let error = (0..150).find_map(|_| driver.pipe("i", any_record(random)).err()).map(|error| error.to_string());
     let (results, dead_letters) = (driver.records("O").to_vec(), driver.records("dead").to_vec());
-    let incidents = incidents.lock().unwrap().clone();
+    let incidents = incidents.lock().clone();
     Outcome { results, dead_letters, incidents, counters: driver.counters(), error }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Invariant: it gives the row that the tree would, or declines the record. It declines every record
 //! that is at fault, so that errors have one source, and one with two members for the same field.
+#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::ops::Range;
 use std::sync::Arc;

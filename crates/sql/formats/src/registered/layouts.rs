@@ -1,13 +1,14 @@
 //! Finds the schema for each record that is read or written, and remembers it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{SchemaType, limits};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Cache, Framed, Part, SchemaId, SchemaText, Writers};
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
+use ottla_wire::internal::sync::RwLock;
 
 use super::own::{is_bare_message, message_name, options_of, own_schema, root_type, unregistered_schema};
 use super::physical::Physical;
@@ -114,7 +115,7 @@ impl Registered {
     }
 
     fn written(&self, topic: &str, id: SchemaId) -> Result<Arc<Written>, RecordError> {
-        let known = self.written.read().unwrap_or_else(PoisonError::into_inner).get(topic, id).map(|found| found.cloned());
+        let known = self.written.read().get(topic, id).map(|found| found.cloned());
         let found = known.unwrap_or_else(|| {
             let found = match self.registry().and_then(|registry| registry.schema(id, Some(&subject(topic, self.part)))) {
                 Ok(Some(stored)) => Ok(Arc::new(Written { stored, sources: RwLock::default(), parsed: OnceLock::new() })),
@@ -123,7 +124,7 @@ impl Registered {
                 Err(RegistryError::Refused(reason)) => Err(SerdesError::Config(reason)),
             };
             let weighed = found.clone().map(|written| (written.clone(), written.stored.size()));
-            self.written.write().unwrap_or_else(PoisonError::into_inner).put(topic, id, weighed);
+            self.written.write().put(topic, id, weighed);
             found
         });
         found.map_err(|error| match error {
@@ -134,18 +135,18 @@ impl Registered {
     }
 
     fn source(&self, written: &Written, path: &[i32]) -> Result<Arc<Source>, RecordError> {
-        if let Some(source) = written.sources.read().unwrap_or_else(PoisonError::into_inner).get(path) {
+        if let Some(source) = written.sources.read().get(path) {
             return source.clone();
         }
         let is_own_avro = self.spec.format == Format::Avro && self.spec.schema_id().is_none();
         let physical = Physical::at(&written.stored, path, options_of(&self.spec)).map(|physical| physical.telling(self.registry.clone()));
         let source = physical.and_then(|physical| Source::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)).map(Arc::new);
-        written.sources.write().unwrap_or_else(PoisonError::into_inner).insert(path.to_vec(), source.clone(), written.stored.size(), None);
+        written.sources.write().insert(path.to_vec(), source.clone(), written.stored.size(), None);
         source
     }
 
     fn target(&self, topic: &str) -> Result<Arc<Target>, RecordError> {
-        if let Some(target) = self.targets.read().unwrap_or_else(PoisonError::into_inner).get(topic) {
+        if let Some(target) = self.targets.read().get(topic) {
             return Ok(target.clone());
         }
         let (registry, subject) = (self.registry()?, subject(topic, self.part));
@@ -161,7 +162,7 @@ impl Registered {
         registry.check_rules(&subject, stored.id)?;
         let physical = Physical::named(&stored, message_name(&self.spec), options_of(&self.spec))?.telling(self.registry.clone());
         let target = Arc::new(Target::new(physical, &self.root, self.spec.is_unwrapped(), self.spec.format)?);
-        self.targets.write().unwrap_or_else(PoisonError::into_inner).insert(topic.to_owned(), target.clone());
+        self.targets.write().insert(topic.to_owned(), target.clone());
         Ok(target)
     }
 

@@ -1,10 +1,10 @@
 //! A registry in memory, for tests of statements. Like ksqlDB's, it checks no compatibility.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_schema::{Dependency, Strictness};
 use ottla_serdes::internal::{Notices, SchemaId, SchemaText};
+use ottla_wire::internal::sync::Mutex;
 
 use super::model::{SchemaRegistry, StoredSchema};
 use crate::error::RegistryError;
@@ -27,17 +27,13 @@ struct State {
 impl MemoryRegistry {
     /// Registers a schema under a given id, as a registry in the mode IMPORT does.
     pub fn import(&self, subject: &str, schema: &SchemaText, id: i32) -> Result<i32, RegistryError> {
-        self.state().add(subject, schema, Some(id))
+        self.state.lock().add(subject, schema, Some(id))
     }
 
     /// Returns a registry with the same schemas, whose changes do not reach this one.
     #[must_use]
     pub fn copy(&self) -> MemoryRegistry {
-        MemoryRegistry { state: Mutex::new(self.state().clone()), notices: Notices::default() }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        MemoryRegistry { state: Mutex::new(self.state.lock().clone()), notices: Notices::default() }
     }
 }
 
@@ -93,18 +89,18 @@ impl SchemaRegistry for MemoryRegistry {
 
     fn schema(&self, id: SchemaId, _: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
         Ok(match id {
-            SchemaId::Id(id) => self.state().schemas.get(&id).cloned(),
+            SchemaId::Id(id) => self.state.lock().schemas.get(&id).cloned(),
             SchemaId::Guid(_) => None,
         })
     }
 
     fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError> {
-        let state = self.state();
+        let state = self.state.lock();
         Ok(state.subjects.get(subject).and_then(|ids| state.schemas.get(ids.last()?)).cloned())
     }
 
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
-        self.state().add(subject, schema, None)
+        self.state.lock().add(subject, schema, None)
     }
 
     fn check(&self, _: &str, _: &SchemaText) -> Result<(), RegistryError> {
@@ -112,11 +108,11 @@ impl SchemaRegistry for MemoryRegistry {
     }
 
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
-        Ok(self.state().subjects.keys().filter(|subject| subject.starts_with(prefix)).cloned().collect())
+        Ok(self.state.lock().subjects.keys().filter(|subject| subject.starts_with(prefix)).cloned().collect())
     }
 
     fn delete_subject(&self, subject: &str, permanent: bool) -> Result<(), RegistryError> {
-        let State { schemas, subjects, .. } = &mut *self.state();
+        let State { schemas, subjects, .. } = &mut *self.state.lock();
         for id in subjects.remove(subject).into_iter().flatten() {
             if permanent && !subjects.values().any(|ids| ids.contains(&id)) {
                 schemas.remove(&id);

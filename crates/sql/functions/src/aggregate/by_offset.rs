@@ -4,6 +4,7 @@
 //! ksqlDB counts from 0 after each start, so that it takes new values for old ones; here the numbers
 //! follow the clock. And where sessions with more than n values merge, ksqlDB's `LATEST_BY_OFFSET` keeps
 //! the oldest.
+#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::sync::atomic::{AtomicI64, Ordering};
 

@@ -1,4 +1,5 @@
 //! `MAX`, `MIN`, `TOPK` and `TOPKDISTINCT`.
+#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::cmp::Ordering;
 

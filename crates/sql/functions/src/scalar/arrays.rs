@@ -1,4 +1,5 @@
 //! The functions on arrays. Positions count from 1, and NULL is an element like any other.
+#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::cmp::Ordering;
 use std::collections::HashSet;

@@ -2,6 +2,7 @@
 
 use ottla_java::json::{Json, Members, is_integer};
 use ottla_sql_language::{SqlType, Value};
+use ottla_wire::internal::SharedSort;
 
 use super::json_text::{parse, printed, quoted, unquoted};
 use crate::arguments::{Arguments, count};
@@ -149,7 +150,7 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
         }
         _ => return push(out, &scalar(value, sql_type)?),
     }
-    members.sort_by(|left, right| java::compare_text(&left.0, &right.0));
+    members.shared_sort_by(|left, right| java::compare_text(&left.0, &right.0));
     push_list(out, ["{", ",", "}"], members, |(name, value, sql_type), out| {
         push(out, &(quoted(&name) + ":"))?;
         write(value, sql_type, out)

@@ -1,6 +1,7 @@
 //! The functions on maps.
 
 use ottla_sql_language::Value;
+use ottla_wire::internal::SharedSort;
 
 use crate::arguments::Arguments;
 use crate::failure::Outcome;
@@ -25,7 +26,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "MAP":
 fn entries(arguments: Arguments) -> Outcome {
     let mut entries = in_map_order(arguments.map(0)?);
     if arguments.get(1).as_bool() == Some(true) {
-        entries.sort_by(|(left, _), (right, _)| compare(left, right).unwrap_or_else(|_| left.is_null().cmp(&right.is_null())));
+        entries.shared_sort_by(|(left, _), (right, _)| compare(left, right).unwrap_or_else(|_| left.is_null().cmp(&right.is_null())));
     }
     Ok(Value::array(entries.into_iter().map(|(key, value)| Value::structure([key.clone(), value.clone()]))))
 }

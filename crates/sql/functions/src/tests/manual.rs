@@ -1,5 +1,7 @@
 //! The list of functions in docs/sql/functions.md is made from their descriptions.
 
+use ottla_wire::internal::SharedSort;
+
 use crate::{Function, functions};
 
 const MARK: &str = "<!-- A test writes the rest of this page: UPDATE_DOCS=1 cargo test -p ottla-sql-functions manual -->\n";
@@ -19,7 +21,7 @@ fn forms(function: &Function) -> String {
 fn the_manual_lists_every_function() {
     let mut all: Vec<&Function> = functions().iter().collect();
     assert!(all.windows(2).all(|pair| pair[0].name < pair[1].name));
-    all.sort_by_key(|function| function.category);
+    all.shared_sort_by_key(|function| function.category);
     let mut listed = String::new();
     for group in all.chunk_by(|left, right| left.category == right.category) {
         listed += &format!("\n## {}\n\n| Call | Result |\n|---|---|\n", group[0].category);

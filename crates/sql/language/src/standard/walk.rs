@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use ottla_wire::internal::SharedSort;
+
 use super::ast::{
     Body, Call, Distinct, Expr, ExprKind, FrameBound, GroupBy, JoinCondition, OrderItem, Query, Relation, Select, SelectItem,
 };
@@ -12,7 +14,7 @@ impl Query {
     /// Returns the first mention of each topic or source, without the names that `WITH` defines.
     pub fn tables(&self) -> Vec<Identifier> {
         let (mut tables, mut seen) = (Uses::of(self).tables, HashSet::new());
-        tables.sort_by_key(|table| table.place.start);
+        tables.shared_sort_by_key(|table| table.place.start);
         tables.retain(|table| seen.insert(table.name.clone()));
         tables
     }

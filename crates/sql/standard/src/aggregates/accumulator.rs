@@ -1,4 +1,5 @@
 //! An aggregate function whose arguments have been checked, and its state for one group or frame.
+#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -4,6 +4,7 @@ use ottla_sql_language::aliases::{Aliases, joined};
 use ottla_sql_language::ast::Identifier;
 use ottla_sql_language::standard::{self as syntax, ExprKind, SelectItem};
 use ottla_sql_language::{Name, Place, SqlResult, is_pseudo_column};
+use ottla_wire::internal::SharedSort;
 
 use super::scope::{Reach, Visible, is_alike, of_source};
 use super::{Binder, at, refuse};
@@ -127,7 +128,7 @@ impl Binder<'_> {
         }
         let is_old_key = |item: &Item| self.level.columns.iter().any(|it| it.role == Role::Key && Some(it.id) == item.value.as_column());
         if !self.is_join() {
-            all.sort_by_key(is_old_key);
+            all.shared_sort_by_key(is_old_key);
         }
         first.append(&mut all);
         Ok(first)

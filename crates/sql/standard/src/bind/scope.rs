@@ -3,6 +3,7 @@
 use ottla_sql_language::ast::Identifier;
 use ottla_sql_language::{Name, SqlError, SqlResult, quoted_if_needed};
 use ottla_wire::common::suggest::closest;
+use ottla_wire::internal::SharedSort;
 
 use super::pending::Calls;
 use super::{Binder, at, refuse};
@@ -83,7 +84,7 @@ fn only<'a>(found: Vec<&'a Visible>, name: &Identifier) -> SqlResult<Option<&'a 
     let text =
         |column: &&Visible| column.source.iter().chain([&column.name]).map(|name| quoted_if_needed(name)).collect::<Vec<_>>().join(".");
     let mut choices: Vec<String> = found.iter().map(text).collect();
-    choices.sort();
+    choices.shared_sort();
     choices.dedup();
     let advice =
         if choices.len() > 1 { format!("Could be {}.", choices.join(" or ")) } else { "Give each column its own alias.".to_owned() };

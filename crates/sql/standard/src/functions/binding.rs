@@ -1,9 +1,9 @@
 //! Checks the arguments of a call against what its function takes.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 use ottla_sql_language::{SqlError, SqlResult, Value};
+use ottla_wire::internal::sync::Mutex;
 
 use super::Context;
 use crate::expression::Expr;
@@ -155,7 +155,7 @@ impl<T> Prepared<T> {
             Prepared::Constant(compiled) => return action(compiled),
             Prepared::Recent(compile, recent) => (compile, recent),
         };
-        let mut recent = recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = recent.lock();
         if let Some(known) = recent.get(text(argument)) {
             return action(known);
         }

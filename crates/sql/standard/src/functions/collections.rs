@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use ottla_sql_language::{Entries, SqlResult, Value};
+use ottla_wire::internal::SharedSort;
 
 use super::binding::Takes::{Any, List, Text, Whole};
 use super::binding::{Call, Definition};
@@ -167,7 +168,7 @@ fn sort(call: Call) -> SqlResult<Expr> {
             _ => return no_value(format!("The direction of ARRAY_SORT must be 'ASC' or 'DESC', not {}", excerpt(direction))),
         };
         let mut keyed = items(&values[0]).iter().map(|element| Ok((key_of(element, &item)?, element))).collect::<Outcome<Vec<_>>>()?;
-        keyed.sort_by(|(left, _), (right, _)| {
+        keyed.shared_sort_by(|(left, _), (right, _)| {
             let is_reversed = is_descending && !left.is_null() && !right.is_null();
             if is_reversed { compare(right, left) } else { compare(left, right) }
         });

@@ -2,6 +2,7 @@
 
 use ottla_sql_language::ast::ComparisonOperator;
 use ottla_sql_language::{SqlError, SqlResult, Value};
+use ottla_wire::internal::SharedSort;
 
 use super::cast::{Digits, cast_to, conversion};
 use super::common_type::{advice, coerce, common_type, unify};
@@ -152,7 +153,7 @@ fn comparable_item(value: &Expr, item: &Expr) -> SqlResult<(Expr, Expr)> {
 }
 
 fn in_set(wanted: Expr, ty: Type, mut members: Vec<Value>) -> Expr {
-    members.sort_by(ordering::compare);
+    members.shared_sort_by(ordering::compare);
     Expr::strict("IN", Type::Boolean, vec![wanted, Expr::constant(Value::array(members), Type::array(ty))], |values| {
         let members = items(&values[1]);
         let is_found = members.binary_search_by(|member| ordering::compare(member, &values[0])).is_ok();

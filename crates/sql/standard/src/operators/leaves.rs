@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_sql_language::Value;
+use ottla_wire::internal::SharedSort;
 
 use crate::function::Outcome;
 use crate::ordering::compare;
@@ -33,7 +34,7 @@ pub(super) fn with_leaves(value: &Value, ty: &Type, sorts_maps: bool, replace: &
             let entries = entries.iter().map(|(key, value)| Ok((inner(key, key_type)?, inner(value, value_type)?)));
             let mut entries = entries.collect::<Outcome<Vec<_>>>()?;
             if sorts_maps {
-                entries.sort_by(|left, right| compare(&left.0, &right.0));
+                entries.shared_sort_by(|left, right| compare(&left.0, &right.0));
             }
             Value::map(entries)
         }

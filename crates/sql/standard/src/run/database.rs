@@ -4,10 +4,11 @@ use std::cell::Cell;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use anyhow::anyhow;
 use ottla_sql_language::Value;
+use ottla_wire::internal::sync::Mutex;
 use rusqlite::functions::{self, Context, FunctionFlags, WindowAggregate};
 use rusqlite::types::{Value as Stored, ValueRef};
 use rusqlite::{Connection, ErrorCode};
@@ -50,7 +51,7 @@ struct Calling(Arc<Mutex<Shared>>);
 
 impl Calling {
     fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn compute(&self, compute: impl FnOnce(&mut Frame) -> Result<Stored, String>) -> rusqlite::Result<Stored> {

@@ -1,8 +1,9 @@
 //! Keeps the values of a correlated subquery, which SQLite would compute again for every row.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use rusqlite::functions::Context;
 use rusqlite::types::{Value as Stored, ValueRef};
 
@@ -39,9 +40,7 @@ impl Writer<'_> {
         let values = Arc::new(Mutex::new(Values::default()));
         let define = |name: &str, body: Body| {
             let values = values.clone();
-            self.database.define_scalar(name, false, move |context, _| {
-                Ok(body(&mut values.lock().unwrap_or_else(PoisonError::into_inner), key_of(context, count), context))
-            })
+            self.database.define_scalar(name, false, move |context, _| Ok(body(&mut values.lock(), key_of(context, count), context)))
         };
         define(&knows, Box::new(|values, key, _| values.known.contains_key(&key).into()))?;
         define(&recall, Box::new(|values, key, _| values.known.get(&key).cloned().unwrap_or(Stored::Null)))?;

@@ -12,6 +12,7 @@
 use std::ops::Range;
 
 use ottla_client::ClientError;
+use ottla_wire::internal::SharedSort;
 
 use super::journal::Fate;
 use super::{Attempt, Tasks, Writer};
@@ -78,7 +79,7 @@ impl Writer {
             return if is_delivered { Ok(false) } else { Err(self.explain(attempt).await) };
         }
         self.note_failures(|_| true);
-        refusals.sort_by_key(|(at, _)| *at);
+        refusals.shared_sort_by_key(|(at, _)| *at);
         self.renew_rules(&refusals).await?;
         for (at, refusal) in refusals {
             let mut entry = self.journal.entries[at];

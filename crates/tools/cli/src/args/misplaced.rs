@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 
+use ottla_wire::internal::SharedSort;
 use clap::{Arg, Command};
 use ottla_wire::common::suggest;
 
@@ -17,7 +18,7 @@ pub(super) fn of_other_tools(command: &Command, name: &str, other_tools: OtherTo
     let mut others = other_tools(command.get_name());
     // A user most likely confused two tools with similar names.
     let common_words = |other: &Command| other.get_name().split('-').filter(|word| command.get_name().contains(word)).count();
-    others.sort_by_key(|other| Reverse(common_words(other)));
+    others.shared_sort_by_key(|other| Reverse(common_words(other)));
     let Some(meant) = suggest::closest(name, others.iter().flat_map(shown_options)) else { return String::new() };
     let mut owners: Vec<&str> = others.iter().filter(|other| shown_options(other).any(|it| it == meant)).map(Command::get_name).collect();
     if owners.len() > NAMED {

@@ -12,8 +12,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 use ottla_serdes::internal::{self as serdes, RegistryUrl};
 use ottla_client::internal::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 use ottla_client::{ChangeGuard, Profile, ProfileChooser};
@@ -128,7 +130,7 @@ struct Reached(Mutex<Option<(Seen, OnceLock<Option<Known>>)>>);
 
 impl Reached {
     fn meet(&self, met: Seen) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         if state.as_ref().is_none_or(|(known, _)| met.id.is_some() && met.id != known.id) {
             *state = Some((met, OnceLock::new()));
         }
@@ -141,7 +143,7 @@ impl Reached {
         find: impl FnOnce(&Seen) -> Option<Known>,
         allows: impl FnOnce(&Known) -> Result<(), String>,
     ) -> Option<Result<(), String>> {
-        let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.0.lock();
         let (met, profile) = state.as_ref()?;
         Some(profile.get_or_init(|| find(met)).as_ref().map_or(Ok(()), allows))
     }
@@ -188,7 +190,7 @@ impl Choice {
         };
         let guarded = profiles.profiles.iter().filter(|(_, entry)| entry.read_only || entry.ask_first);
         let mut guarded: Vec<Known> = guarded.map(|(name, entry)| lenient(name, entry)).collect();
-        guarded.sort_by_key(|profile| !profile.read_only);
+        guarded.shared_sort_by_key(|profile| !profile.read_only);
         let (consent, local_broker) = (Arc::clone(session.consent()), session.local_broker().cloned());
         let has_empty_variable = session.variable("KAFKA_BOOTSTRAP_SERVERS").is_some_and(|servers| servers.trim().is_empty());
         Ok(Choice {
@@ -420,7 +422,7 @@ fn route(properties: &BTreeMap<String, String>) -> String {
 }
 
 fn seen(id: Option<&str>, mut nodes: Vec<String>) -> Seen {
-    nodes.sort();
+    nodes.shared_sort();
     Seen { id: id.filter(|id| !id.is_empty()).map(str::to_owned), nodes }
 }
 

@@ -7,6 +7,7 @@
 use std::io::{self, Write};
 use std::net::IpAddr;
 
+use ottla_wire::internal::SharedSort;
 use ottla_client::internal::matches_networks;
 use ottla_security::acl::{Acl, Authorizer, Decision, Resource, WILDCARD, host_text};
 use ottla_security::internal::why_network_is_inert;
@@ -195,7 +196,7 @@ pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Ad
 
 fn authorizer_of(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>, Authorizer) {
     let mut acls: Vec<Acl> = bindings.into_iter().map(acl_of).collect();
-    acls.sort();
+    acls.shared_sort();
     let mut authorizer = Authorizer::default();
     authorizer.set_matches_networks(has_networks);
     for (id, acl) in (0..).zip(&acls) {

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use indicatif::ProgressBar;
 use ottla_record_tools::remote_options::{Remote, explained, no_segments};
 use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
@@ -78,7 +79,7 @@ async fn check_partition<'a>(storage: &RemoteStorage, listed: &'a [ListedSegment
     }
     if failures.iter().any(|(_, error)| matches!(error, RemoteError::Missing { .. })) {
         let now = storage.list_partition(&listed[0].topic, listed[0].topic_id, listed[0].partition).await?;
-        let left: BTreeSet<_> = now.iter().filter(|segment| segment.is_whole).map(|segment| segment.id).collect();
+        let left: BTreeSet<_> = now.iter().filter(|segment| segment.is_whole).map(|segment| segment.id).collect_set();
         failures.retain(|(id, _)| left.contains(id));
         described.retain(|segment: &SegmentMetadata| left.contains(&segment.id));
     }

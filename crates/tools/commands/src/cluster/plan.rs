@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use ottla_cli::brokers::Registered;
 use ottla_client::admin::{Admin, ConfigSource, PartitionReassignment};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::throttles::{self, Throttles};
 use crate::moves::Assignment;
@@ -73,7 +73,7 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request
     }
     let cordons = cordons(session, admin, request, &mut disks).await?;
     let mut summary = moves(request, &disks, &under_way, &placements)?;
-    summary.moves.sort_by_key(|it| !under_way.contains_key(&it.partition));
+    summary.moves.shared_sort_by_key(|it| !under_way.contains_key(&it.partition));
     summary.warn(session, &disks);
     stalls::warn(session, admin, &summary.moves).await;
     let throttles = Throttles::read(session, admin, topics, &summary.moves, request.throttle).await?;

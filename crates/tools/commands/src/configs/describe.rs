@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 use ottla_cli::brokers::Registered;
 use ottla_client::ClientError;
@@ -16,6 +15,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_cli::session::Session;
 use ottla_wire::common::{topic_name, suggest};
 use ottla_cli::{select, java_exception};
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::entity::EntityType;
 use super::known;
@@ -106,7 +106,7 @@ async fn chosen(session: &mut Session, request: &Request, admin: &Admin) -> anyh
             None => admin.list_groups(&ListGroupsFilter::default()).await?.groups.into_iter().map(|group| group.group_id).collect(),
         };
         if is_of_brokers {
-            chosen.sort_by_key(|id| id.parse::<i32>().ok());
+            chosen.shared_sort_by_key(|id| id.parse::<i32>().ok());
             chosen.push(String::new());
         }
         return Ok((chosen, Exit::SUCCESS));
@@ -162,7 +162,7 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
         let mut entries = outcome.map_err(|error| if session.compat() { java_exception::thrown(error) } else { error.into() })?;
         let own = own_source(type_, name).filter(|_| !request.all);
         entries.retain(|entry| own.is_none_or(|own| entry.source == own));
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
         match session.format() {
             Format::Plain => entries.iter().try_for_each(|entry| writeln!(session.out, "{}", line(entry)))?,
             Format::Json => documents.push(document(type_, name, &entries)),

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write;
 
-use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 use ottla_cli::args::Options;
 use ottla_client::admin::{Admin, ClientQuotaAlteration, ClientQuotaEntity, ClientQuotaFilter, ClientQuotaMatch, ScramCredentialInfo, UserScramCredentialAlteration};
@@ -18,6 +17,7 @@ use ottla_cli::output::{Format, print_json, text};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_cli::session::Session;
 use ottla_wire::common::{java_hash, suggest};
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::alter::{can_be_updated, completed};
 use super::changes::Changes;
@@ -187,7 +187,7 @@ fn scala_set<'a>(names: impl Iterator<Item = &'a str>) -> String {
     // Kafka's tool reads the names into Java properties, which are a map of 16 buckets.
     let mut order: Vec<&str> = java_hash::map_order(names.iter().copied(), 16).into_iter().map(|at| names[at]).collect();
     // Kafka's tool adds the SCRAM mechanisms after the other names.
-    order.sort_by_key(|name| is_scram(name));
+    order.shared_sort_by_key(|name| is_scram(name));
     format!("{}({})", if names.len() > 4 { "HashSet" } else { "Set" }, order.join(", "))
 }
 
@@ -226,7 +226,7 @@ fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Re
         return Err(message("added", scala_set(set().filter(is_unknown))));
     }
     let mut unknown: Vec<&str> = deleted().filter(is_unknown).collect();
-    unknown.sort_by_key(|name| is_scram(name));
+    unknown.shared_sort_by_key(|name| is_scram(name));
     if unknown.is_empty() { Ok(()) } else { Err(message("deleted", format!("ArrayBuffer({})", unknown.join(", ")))) }
 }
 

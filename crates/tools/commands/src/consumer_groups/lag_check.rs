@@ -5,6 +5,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use ottla_wire::internal::SharedSort;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use ottla_cli::args::Options;
 use ottla_client::admin::Admin;
@@ -72,7 +73,7 @@ impl Limits {
             return vec![(UNKNOWN, "there is no group with committed offsets to check".to_owned())];
         }
         let mut violations: Vec<_> = checked.filter_map(|group| self.violation(group)).collect();
-        violations.sort_by_key(|(exit, _)| exit.0);
+        violations.shared_sort_by_key(|(exit, _)| exit.0);
         violations
     }
 }

@@ -2,6 +2,7 @@
 //! underscore where the property has a dot, so `KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH` reads as
 //! if it were for a listener called `sasl`.
 
+use ottla_wire::internal::SharedSort;
 use anyhow::Context;
 use ottla_log::metadata::config::variables;
 
@@ -26,7 +27,7 @@ pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
     let inter_broker = [list("inter.broker.listener.name"), list("security.inter.broker.protocol")].concat();
     let mut names: Vec<String> = list("listeners").iter().filter_map(|listener| Some(listener.split_once("://")?.0.to_owned())).collect();
     names.extend(controllers.iter().cloned());
-    names.sort();
+    names.shared_sort();
     names.dedup();
     let listener = |name: String| {
         let mapped = protocols.iter().filter_map(|pair| pair.rsplit_once(':')).find(|(listener, _)| listener.trim() == name);

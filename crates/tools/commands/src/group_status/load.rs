@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec, Results};
 use ottla_client::internal::lag::{LogOffsets, Position};
 use ottla_client::internal::offsets_of_groups;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::group::{GroupStatus, Member, PartitionStatus};
 use crate::streams_groups::offsets::assigned_to;
@@ -34,7 +34,7 @@ pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
         Ok(listed) => listed,
         Err(error) => return (Vec::new(), Some(error)),
     };
-    listed.groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
+    listed.groups.shared_sort_by(|one, other| one.group_id.cmp(&other.group_id));
     listed.groups.dedup_by(|one, other| one.group_id == other.group_id);
     let groups = listed.groups.into_iter().map(|it| {
         GroupStatus::new(it.group_id, it.type_.unwrap_or(GroupType::Classic), it.protocol, it.state.unwrap_or(GroupState::Unknown))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::SharedSort;
 use serde::Serialize;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_cli::output::MISSING;
@@ -33,6 +34,6 @@ pub(crate) fn assignment_text(partitions: &[TopicPartition]) -> String {
         })
         .collect();
     // Kafka sorts the finished texts, in which a colon follows the topic's name.
-    texts.sort();
+    texts.shared_sort();
     texts.join(";")
 }

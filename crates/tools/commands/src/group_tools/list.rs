@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use ottla_wire::internal::SharedSort;
 use serde::Serialize;
 use ottla_cli::args::Options;
 use ottla_client::admin::{Admin, GroupState, GroupType, ListGroupsFilter};
@@ -41,7 +42,7 @@ pub(crate) async fn groups(session: &mut Session, admin: &Admin, filter: &ListGr
             state: group.state.unwrap_or(GroupState::Unknown).to_string(),
         })
         .collect();
-    groups.sort_by(|a, b| a.group.cmp(&b.group));
+    groups.shared_sort_by(|a, b| a.group.cmp(&b.group));
     Ok((groups, exit))
 }
 

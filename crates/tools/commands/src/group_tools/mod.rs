@@ -19,6 +19,7 @@ pub(crate) mod target;
 
 use std::io::Write;
 
+use ottla_wire::internal::SharedSort;
 use ottla_cli::args::Options;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupState, GroupType, ListGroupsFilter, Results};
@@ -149,7 +150,7 @@ pub(crate) async fn group_ids(session: &Session, options: &Options, admin: &Admi
 pub(crate) async fn chosen_ids(options: &Options, admin: &Admin, kind: Kind) -> anyhow::Result<Vec<String>> {
     if !options.has("all-groups") {
         let mut ids: Vec<String> = options.values("group").into_iter().map(str::to_owned).collect();
-        ids.sort();
+        ids.shared_sort();
         ids.dedup();
         return Ok(ids);
     }
@@ -158,7 +159,7 @@ pub(crate) async fn chosen_ids(options: &Options, admin: &Admin, kind: Kind) -> 
         return Err(java_exception::thrown(error));
     }
     let mut ids: Vec<String> = listed.groups.into_iter().map(|group| group.group_id).collect();
-    ids.sort();
+    ids.shared_sort();
     Ok(ids)
 }
 

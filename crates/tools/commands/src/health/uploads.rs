@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::SharedSort;
 use tokio::task::JoinSet;
 use ottla_client::conn::Connection;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
@@ -48,7 +49,7 @@ pub(super) async fn find(
     for answer in tasks.join_all().await {
         uploads.extend(answer.map_err(|reason| gap = Some(reason)).unwrap_or_default());
     }
-    uploads.sort_by(|a, b| a.partition.cmp(&b.partition));
+    uploads.shared_sort_by(|a, b| a.partition.cmp(&b.partition));
     (uploads, gap)
 }
 

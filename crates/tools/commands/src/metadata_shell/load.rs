@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use ottla_log::storage::fs;
 use ottla_log::storage::inspect::LogFile;
@@ -31,7 +32,7 @@ fn load_directory(session: &mut Session, loader: &mut MetadataLoader, dir: &Path
     let below = dir.join(CLUSTER_METADATA_DIR);
     let dir = if below.is_dir() { below.as_path() } else { dir };
     let mut paths = fs::list(dir)?;
-    paths.sort();
+    paths.shared_sort();
     let name = |path: &Path| path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
     let newest = paths.iter().filter_map(|path| Some((SnapshotId::from_file_name(&name(path))?, path))).max();
     let logs: Vec<&PathBuf> = paths.iter().filter(|path| name(path).ends_with(".log")).collect();

@@ -6,6 +6,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use ottla_wire::internal::SharedSort;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::java::number as java_number;
 use ottla_log::metadata::features::MetadataVersion;
@@ -101,7 +102,7 @@ impl Tree {
             }
             Node::DelegationTokens => image.delegation_tokens.tokens.keys().cloned().collect(),
         };
-        names.sort();
+        names.shared_sort();
         names
     }
 
@@ -204,7 +205,7 @@ fn provenance(provenance: &Provenance) -> String {
 
 fn endpoints(listeners: &[Endpoint]) -> String {
     let mut sorted: Vec<&Endpoint> = listeners.iter().collect();
-    sorted.sort_by(|a, b| a.name.cmp(&b.name));
+    sorted.shared_sort_by(|a, b| a.name.cmp(&b.name));
     let text = |it: &Endpoint| {
         let protocol = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].get(usize::try_from(it.security_protocol).unwrap_or(usize::MAX));
         let protocol = protocol.unwrap_or(&"UNKNOWN");

@@ -3,6 +3,7 @@
 
 use std::io::Write;
 
+use ottla_wire::internal::SharedSort;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 
@@ -65,6 +66,6 @@ fn schema_files(typed: &str) -> Vec<String> {
         let contents: Vec<String> = entries(folder).collect();
         paths.extend(contents);
     }
-    paths.sort();
+    paths.shared_sort();
     paths
 }

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use clap::Arg;
 use ottla_cli::profile::{self, Profiles};
-use ottla_wire::internal::Collect;
 use ottla_record_tools::console_consumer::{deserializer, formatter};
 use ottla_log::metadata::features::MetadataVersion;
 use ottla_cli::session::Session;
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::answer::{Answer, Offer, Offers};
 use super::call::Call;
@@ -169,7 +169,7 @@ fn owned<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
 }
 
 fn distinct(mut names: Vec<String>) -> Vec<String> {
-    names.sort();
+    names.shared_sort();
     names.dedup();
     names
 }

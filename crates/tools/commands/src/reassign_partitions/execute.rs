@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use ottla_cli::brokers::Registered;
@@ -18,6 +17,7 @@ use ottla_cli::java_exception;
 use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_cli::session::Session;
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::plan::{self, LogDirs, Plan};
 use super::{Terse, message, say, throttles};
@@ -270,7 +270,7 @@ pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pend
                 }
             }
         }
-        begun.sort_by(|a, b| (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition)));
+        begun.shared_sort_by(|a, b| (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition)));
         for replica in begun {
             let TopicPartitionReplica { topic_partition: partition, broker_id: broker } = &replica;
             let path = pending.remove(&replica).unwrap_or_default();

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use ottla_cli::brokers::{Registered, down};
 use ottla_client::admin::{Admin, TopicPartitionReplica};
@@ -16,6 +15,7 @@ use ottla_cli::java_exception;
 use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_cli::session::Session;
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::plan::{LogDirs, Plan};
 use super::{Terse, say, throttles};
@@ -188,7 +188,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
     let is_done = !is_moving && exit == Exit::SUCCESS && log_dirs.values().all(LogDirState::is_done);
     let by_broker = || {
         let mut states: Vec<_> = log_dirs.iter().collect();
-        states.sort_unstable_by(|(a, _), (b, _)| (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition)));
+        states.shared_sort_by(|(a, _), (b, _)| (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition)));
         states
     };
     match session.format() {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
+use ottla_wire::internal::Collect;
 use ottla_tiered_storage::backup::cluster::Backup;
 use ottla_tiered_storage::backup::partition::RestoredPartition;
 use ottla_tiered_storage::backup::plan::Plan;
@@ -86,7 +87,7 @@ impl<'a> Report<'a> {
     }
 
     fn local_topics(&self) -> BTreeSet<&str> {
-        self.partitions.iter().filter(|it| it.is_only_local).map(|it| it.topic.as_str()).collect()
+        self.partitions.iter().filter(|it| it.is_only_local).map(|it| it.topic.as_str()).collect_set()
     }
 
     pub(super) fn print(&self, session: &mut Session) -> anyhow::Result<Exit> {

@@ -18,6 +18,7 @@ use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, MetadataRequest};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::report::Report;
 
@@ -38,7 +39,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         return Err(Failure::new(format!("{name} was neither tiered nor compacted, so the bucket has none of its records")).into());
     }
     // A second run comes to the same replicas, so it finds the logs that the first one has built.
-    cluster.brokers.sort_by_key(|broker| broker.id);
+    cluster.brokers.shared_sort_by_key(|broker| broker.id);
     let brokers = cluster.brokers.iter().map(|broker| UsableBroker { id: broker.id, rack: broker.rack.clone(), fenced: false });
     let factor = topic.replication_factor.min(i16::try_from(cluster.brokers.len()).unwrap_or(i16::MAX));
     let replicas =
@@ -145,7 +146,7 @@ async fn commit_offsets(admin: &Admin, plan: &TopicPlan) -> Vec<String> {
         let offsets: BTreeMap<_, _> = offsets
             .iter()
             .map(|(name, old)| (name.clone(), OffsetAndMetadata { offset: old.offset, leader_epoch: None, metadata: old.metadata.clone() }))
-            .collect();
+            .collect_map();
         if let Some(error) = admin.alter_group_offsets(group, &offsets).await.into_values().find_map(Result::err) {
             let lines: Vec<String> =
                 offsets.iter().map(|(name, old)| format!("{},{},{}", name.topic, name.partition, old.offset)).collect();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io::Write;
 
+use ottla_wire::internal::Collect;
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
 use serde_json::{Value, json};
@@ -29,7 +30,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
             all.into_iter().map(|number| (subject.to_owned(), Version::Number(number), live.binary_search(&number).is_err())).collect()
         }
         None => {
-            let live: BTreeSet<String> = registry.subjects(prefix, false).await?.into_iter().collect();
+            let live: BTreeSet<String> = registry.subjects(prefix, false).await?.into_iter().collect_set();
             let all = if deleted { registry.subjects(prefix, true).await?.into_iter().collect() } else { live.clone() };
             all.iter().map(|subject| (subject.clone(), Version::Latest, !live.contains(subject))).collect()
         }

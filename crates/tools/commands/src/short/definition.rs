@@ -1,5 +1,6 @@
 //! What defines a short command, and the clap definition that follows from it.
 
+use ottla_wire::internal::SharedSort;
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
 use ottla_cli::tool::Tool;
@@ -117,7 +118,7 @@ impl Short {
         let inherited = tool.get_arguments().filter(|arg| own.iter().all(|own| own.get_id() != arg.get_id()));
         let mut inherited: Vec<Arg> = inherited.map(|arg| arg.clone().hide(arg.is_hide_set() || !self.takes(arg))).collect();
         // The help begins with what is special about this command.
-        inherited.sort_by_key(|arg| matches!(arg.get_help_heading(), Some("Connection" | "General")));
+        inherited.shared_sort_by_key(|arg| matches!(arg.get_help_heading(), Some("Connection" | "General")));
         let flags = own.iter().cloned().chain(inherited).map(|arg| {
             let shared = LETTERS.iter().filter(|(letter, _)| self.letters.iter().all(|(taken, _)| taken != letter));
             let letter = self.letters.iter().chain(shared).find(|(_, id)| arg.get_id() == *id).map(|(letter, _)| *letter);

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ottla_wire::internal::SharedSort;
 use anyhow::Context;
 use ottla_wire::internal::address::{Brackets, split_host_port};
 use ottla_wire::common::{config_providers, properties};
@@ -66,7 +67,7 @@ impl NodeConfig {
         let metadata_log_dir = text("metadata.log.dir").or_else(|| log_dirs.first().cloned()).unwrap_or_default();
         let mut directories = log_dirs.clone();
         directories.push(metadata_log_dir.clone());
-        directories.sort();
+        directories.shared_sort();
         directories.dedup();
         let has_static_voters = !list("controller.quorum.voters").is_empty();
         if !has_static_voters && list("controller.quorum.bootstrap.servers").is_empty() {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use ottla_wire::internal::SharedSort;
 use ottla_cli::args::Options;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, StreamsGroupDescription};
@@ -40,7 +41,7 @@ pub(super) fn internal_topics(session: &mut Session, group: &StreamsGroupDescrip
         }
     }
     let mut internal: Vec<String> = internal.into_iter().map(str::to_owned).collect();
-    internal.sort();
+    internal.shared_sort();
     internal.dedup();
     Ok(internal)
 }

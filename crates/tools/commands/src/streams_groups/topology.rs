@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use ottla_wire::internal::SharedSort;
 use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
 use serde::Serialize;
 use ottla_client::admin::Admin;
@@ -117,7 +118,7 @@ fn nodes(described: &[TopologyDescriptionNode]) -> anyhow::Result<Vec<Node>> {
     }
     let sorted = |names: &[String]| {
         let mut names = names.to_vec();
-        names.sort();
+        names.shared_sort();
         names
     };
     let mut nodes = Vec::new();

@@ -12,6 +12,7 @@ use std::fmt::Display;
 use std::io::Write;
 use std::str::FromStr;
 
+use ottla_wire::internal::SharedSort;
 use clap::Command;
 use serde_json::{Value, json};
 use ottla_cli::args::{self, Commands, Options, ToolCommand, connection_args, flag, value};
@@ -255,7 +256,7 @@ async fn list(session: &mut Session, admin: &Admin, filter: &ListTransactionsFil
     for (broker, result) in listed {
         match result {
             Ok(mut listings) => {
-                listings.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+                listings.shared_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
                 let row =
                     |it: TransactionListing| vec![json!(it.transactional_id), json!(broker), json!(it.producer_id), json!(it.state.name())];
                 rows.extend(listings.into_iter().map(row));

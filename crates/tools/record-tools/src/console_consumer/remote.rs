@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
+use ottla_wire::internal::SharedSort;
 use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
 use ottla_client::consumer::ConsumerRecord;
 use ottla_cli::exit::{Exit, Failure};
@@ -228,7 +229,7 @@ impl<'a> Partition<'a> {
             time = time.max(record.timestamp);
             newest.push((time, record));
         }
-        newest.sort_by_key(|(time, record)| (*time, record.partition, record.offset));
+        newest.shared_sort_by_key(|(time, record)| (*time, record.partition, record.offset));
         newest.drain(..newest.len().saturating_sub(count));
         Ok(start..wanted.end)
     }

@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_client::Cluster;
 use ottla_client::admin::IsolationLevel;
 use ottla_client::internal::{Peek, peek};
@@ -48,7 +49,7 @@ struct Batch {
 
 impl Fetched {
     fn partitions(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Partition>> {
-        self.partitions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.partitions.lock()
     }
 
     pub(super) fn add(&self, partition: &TopicPartition, fetch_offset: i64, data: &PartitionData) {

@@ -39,9 +39,10 @@ pub use ottla_generator::quickstarts::NAMES as QUICKSTARTS;
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use anyhow::Context;
 use ottla_schema::SchemaType;
 use tokio::sync::Notify;
@@ -194,7 +195,7 @@ struct Outcomes {
 impl Outcomes {
     fn fail(&self, line: u64, error: ClientError) {
         self.failed.fetch_add(1, Ordering::Relaxed);
-        self.first.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert((line, error));
+        self.first.lock().get_or_insert((line, error));
         self.news.notify_one();
     }
 
@@ -204,7 +205,7 @@ impl Outcomes {
 
     /// Returns how many records were lost and why the first one was, or `None` if none was lost.
     fn summary(&self, offered: u64, request: &Request) -> Option<anyhow::Error> {
-        let first = self.first.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = self.first.lock();
         let (line, error) = first.as_ref()?;
         let mut why = match error {
             ClientError::Closed(_) => "interrupted before it was acknowledged".to_owned(),

@@ -10,9 +10,10 @@ pub(crate) mod options;
 
 use std::collections::HashSet;
 use std::io::Write;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ottla_wire::internal::sync::Mutex;
 use anyhow::Context;
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Zoned;
@@ -171,7 +172,7 @@ async fn test(session: &mut Session, request: &Request, signals: &mut Signals) -
     let joining = Joining { assigned: HashSet::new(), since: started, total: Duration::ZERO, window: Duration::ZERO };
     let joining = Arc::new(Mutex::new(joining));
     let listening = Arc::clone(&joining);
-    consumer.set_rebalance_listener(Box::new(move |event| listening.lock().unwrap_or_else(PoisonError::into_inner).hear(event)));
+    consumer.set_rebalance_listener(Box::new(move |event| listening.lock().hear(event)));
     match &request.topics {
         Topics::One(topic) => consumer.subscribe([topic.as_str()]),
         Topics::Matching(pattern) => consumer.subscribe_pattern(pattern),
@@ -189,7 +190,7 @@ async fn test(session: &mut Session, request: &Request, signals: &mut Signals) -
     }
     let interrupted = ended?;
     let timed_out = count.records < request.records && interrupted.is_none();
-    let all = Stretch { count, elapsed, joining: joining.lock().unwrap_or_else(PoisonError::into_inner).total };
+    let all = Stretch { count, elapsed, joining: joining.lock().total };
     conclude(session, request, all, &started_at, timed_out)?;
     tokio::select! {
         closed = consumer.close(if interrupted.is_some() { HURRY } else { CLOSE_WITHIN }) => match closed.map_err(connect::unwrapped) {
@@ -286,7 +287,7 @@ impl Reading<'_> {
             last_read = now;
             let elapsed = now - reported;
             if elapsed >= self.request.reporting_interval {
-                let joining = std::mem::take(&mut self.joining.lock().unwrap_or_else(PoisonError::into_inner).window);
+                let joining = std::mem::take(&mut self.joining.lock().window);
                 if self.request.detailed {
                     let count = Count { records: self.count.records - before.records, bytes: self.count.bytes - before.bytes };
                     let stretch = Stretch { count, elapsed, joining };

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use ottla_wire::internal::Collect;
 use anyhow::Context;
 use bytes::Bytes;
 use serde_json::json;
@@ -58,7 +59,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 async fn test(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     // Both clients read the same file, so most of their warnings are the same.
-    let warnings: BTreeSet<&String> = request.producer.warnings().iter().chain(request.consumer.warnings()).collect();
+    let warnings: BTreeSet<&String> = request.producer.warnings().iter().chain(request.consumer.warnings()).collect_set();
     session.warn_of_config(warnings);
     let consumer = connect::reach::<Consumer>(session, &request.consumer).await.map_err(connect::unwrapped)?;
     let producer = connect::reach::<Producer>(session, &request.producer).await?;

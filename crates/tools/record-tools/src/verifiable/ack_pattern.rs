@@ -2,8 +2,8 @@
 //! its offset, and counts the types that the broker has taken.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_client::share_consumer::AcknowledgeType;
 use ottla_cli::exit::Usage;
 
@@ -44,7 +44,7 @@ impl AckPattern {
 
     /// Returns the type for a record that was just delivered.
     pub(super) fn choose(&self, partition: i32, offset: i64) -> AcknowledgeType {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let record = open.entry((partition, offset)).or_default();
         let (name, kind) = self.types[(usize::try_from(offset).unwrap_or(0) + record.renewals) % self.types.len()];
         record.renewals = if kind == AcknowledgeType::Renew { record.renewals + 1 } else { 0 };
@@ -54,7 +54,7 @@ impl AckPattern {
 
     /// Notes the broker's answer for these offsets, and returns how many had each type.
     pub(super) fn answered(&self, partition: i32, offsets: &[i64]) -> BTreeMap<&'static str, u64> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let mut counts = BTreeMap::new();
         for &offset in offsets {
             let Some(record) = open.get_mut(&(partition, offset)) else { continue };

@@ -4,8 +4,9 @@
 //! up, as in Kafka's tools, and a killed tool has printed all that it has confirmed.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
+use ottla_wire::internal::sync::Mutex;
 use serde_json::{Map, Value, json};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_cli::java_json;
@@ -42,7 +43,7 @@ impl Teller {
     }
 
     fn out(&self) -> MutexGuard<'_, Box<dyn Write + Send>> {
-        self.0.out.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.out.lock()
     }
 }
 

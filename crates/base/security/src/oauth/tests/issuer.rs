@@ -1,8 +1,9 @@
 //! An HTTP server that gives prepared responses and records the requests.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -32,7 +33,7 @@ impl Issuer {
 
     /// Returns the method, the authorization and the body of each request.
     pub(super) fn requests(&self) -> Vec<String> {
-        self.requests.lock().unwrap().clone()
+        self.requests.lock().clone()
     }
 
     async fn accept(self: Arc<Self>, listener: TcpListener, tls: Option<TlsAcceptor>) {
@@ -55,8 +56,8 @@ impl Issuer {
         let (head, body) = request.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
         let authorization = head.headers.get("authorization").map_or("-", |value| value.to_str().unwrap());
-        self.requests.lock().unwrap().push(format!("{} {authorization} {}", head.method, String::from_utf8_lossy(&body)));
-        let mut responses = self.responses.lock().unwrap();
+        self.requests.lock().push(format!("{} {authorization} {}", head.method, String::from_utf8_lossy(&body)));
+        let mut responses = self.responses.lock();
         let (status, body) = if responses.len() > 1 { responses.pop_front().unwrap() } else { responses[0].clone() };
         Response::builder().status(status).body(body)
     }

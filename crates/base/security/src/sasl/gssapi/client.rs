@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_kerberos::{Config, Context, Credential, Initiator, Login, Refresh, Source};
 use tokio::time::timeout;
 
@@ -81,7 +82,7 @@ impl GssapiClient {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Begins a login to `host`, and asks the KDC if it has no ticket for that.

@@ -1,7 +1,8 @@
 //! The client's half of SCRAM. Source: `ScramSaslClient`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ottla_wire::common::scram::Mechanism;
 use ring::hmac;
@@ -39,7 +40,7 @@ impl ScramClient {
 
     /// Returns the client's proof, and the signature that the broker must answer with.
     fn prove(&self, first: ServerFirst<'_>, auth_message: &str) -> (Vec<u8>, hmac::Tag) {
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.lock();
         keys.take_if(|keys| keys.user.salt != first.salt || keys.user.iterations != first.iterations);
         let keys = keys.get_or_insert_with(|| Keys::derive(self.mechanism, self.password.expose(), first.salt.into(), first.iterations));
         (keys.proof(self.mechanism, auth_message), sign(self.mechanism, &keys.user.server_key, auth_message))

@@ -9,8 +9,9 @@
 //! - An expired token is refused even if the controller has not removed it yet.
 
 use std::collections::HashMap;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
+use ottla_wire::internal::sync::Mutex;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use ottla_wire::common::scram::Mechanism;
@@ -105,7 +106,7 @@ impl ScramServer {
             return Err(format!("delegation token {} has expired", quote(id)));
         }
         let salt = self.made_up_salt(first)?;
-        let mut known = self.token_users.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.token_users.lock();
         if known.len() == known.capacity() && !known.contains_key(id) {
             known.retain(|id, _| users.token(id).is_some());
         }

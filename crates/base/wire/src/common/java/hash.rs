@@ -1,6 +1,7 @@
 //! Java's `hashCode`, and the order in which a `HashMap` or `HashSet` lists its keys. Kafka's
 //! responses, its tools and the results of its assignors depend on both.
 
+use crate::common::sort::SharedSort;
 use crate::common::topic_partition::TopicPartition;
 
 /// The number of buckets of a map that was created without a size.
@@ -54,7 +55,7 @@ pub fn bucket<K: JavaHash + ?Sized>(key: &K, capacity: usize) -> usize {
 /// Sorts keys, which have to be in the order of their insertion, into the iteration order of a map.
 pub fn sort_as_map<T, K: JavaHash + ?Sized>(items: &mut [T], key: impl Fn(&T) -> &K) {
     let capacity = capacity(items.len());
-    items.sort_by_key(|item| bucket(key(item), capacity));
+    items.shared_sort_by_key(|item| bucket(key(item), capacity));
 }
 
 /// Returns the indexes of the keys in the order of a map that was created for `capacity` entries

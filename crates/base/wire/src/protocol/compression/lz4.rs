@@ -5,9 +5,11 @@
 //! in a Java consumer: no linked blocks, no legacy frames, no dictionaries. Like Kafka, it skips
 //! the content checksum without comparing it, since the batch has a CRC.
 
-use super::xxhash::xxh32;
-use super::{Block, invalid_data, take, take_array};
 use std::io;
+
+use twox_hash::XxHash32;
+
+use super::{Block, invalid_data, take, take_array};
 
 const MAGIC: u32 = 0x184D_2204;
 /// Version 1, independent blocks.
@@ -49,7 +51,7 @@ pub(super) fn compress_into(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
 }
 
 fn header_checksum(descriptor: &[u8]) -> u8 {
-    (xxh32(descriptor, 0) >> 8) as u8
+    (XxHash32::oneshot(0, descriptor) >> 8) as u8
 }
 
 pub(super) struct Decoder<'a> {
@@ -127,7 +129,7 @@ impl<'a> Decoder<'a> {
             return Err(invalid_data("a block of an lz4 frame is too large"));
         }
         let stored = take(&mut self.input, len)?;
-        if self.block_checksums && u32::from_le_bytes(take_array(&mut self.input)?) != xxh32(stored, 0) {
+        if self.block_checksums && u32::from_le_bytes(take_array(&mut self.input)?) != XxHash32::oneshot(0, stored) {
             return Err(invalid_data("wrong checksum of an lz4 block"));
         }
         if word & UNCOMPRESSED != 0 {

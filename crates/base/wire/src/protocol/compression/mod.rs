@@ -16,7 +16,6 @@
 mod compressors;
 mod lz4;
 mod snappy;
-mod xxhash;
 
 use flate2::bufread::MultiGzDecoder;
 use std::io::{self, Read};

@@ -105,7 +105,7 @@ fn lz4_frames_kafka_cannot_read_are_refused() {
     let with_descriptor = |flags: u8, block: u8| {
         let mut frame = out.clone();
         (frame[4], frame[5]) = (flags, block);
-        frame[6] = (xxhash::xxh32(&frame[4..6], 0) >> 8) as u8;
+        frame[6] = (twox_hash::XxHash32::oneshot(0, &frame[4..6]) >> 8) as u8;
         Compression::Lz4.decompress(&frame, 100)
     };
     assert!(with_descriptor(0x60, 0x40).is_ok());

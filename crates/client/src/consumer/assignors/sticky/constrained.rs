@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::{Claims, Racks};
 use crate::consumer::assignors::{Assignment, TopicRacks};
@@ -55,7 +55,7 @@ pub(super) fn assign(topics: &TopicRacks, racks: &Racks<'_>, claims: Claims<'_>)
     }
     builder.under_min.sort_unstable();
     builder.at_min.sort_unstable();
-    unassigned.sort_by_key(|partition| racks.members_near.get(partition).copied().unwrap_or(0));
+    unassigned.shared_sort_by_key(|partition| racks.members_near.get(partition).copied().unwrap_or(0));
     if racks.matter() {
         let mut next = 0;
         unassigned.retain(|partition| !builder.assign_near(partition, &mut next));
@@ -68,7 +68,7 @@ impl<'a> Builder<'a> {
     fn keep_owned(&mut self, member: &'a str, owned: Vec<TopicPartition>, assigned: &mut BTreeSet<TopicPartition>) {
         let (far, mut kept): (Vec<_>, Vec<_>) = owned.into_iter().partition(|partition| self.racks.is_far(member, partition));
         self.maybe_revoked.extend(far.into_iter().map(|partition| (partition, member)));
-        kept.sort_by(|a, b| (a.partition, &a.topic).cmp(&(b.partition, &b.topic)));
+        kept.shared_sort_by(|a, b| (a.partition, &a.topic).cmp(&(b.partition, &b.topic)));
         kept.retain(|partition| !self.disputed.contains(partition));
         let quota = if kept.len() < self.min {
             self.under_min.push(member);

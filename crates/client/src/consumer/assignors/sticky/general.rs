@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use ottla_wire::internal::Collect;
-use ottla_wire::internal::java::hash::{bucket, capacity};
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::java::hash::{bucket, capacity};
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::{Claims, NO_GENERATION, Previous, Racks};
 use crate::consumer::assignors::{Assignment, Member, TopicRacks};
@@ -128,7 +128,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], previous: &[Previo
         movements: Movements::default(),
     };
     let mut by_demand: Vec<&str> = topics.keys().map(String::as_str).collect();
-    by_demand.sort_by_key(|topic| (builder.members_of.get(topic).map_or(0, Vec::len), *topic));
+    by_demand.shared_sort_by_key(|topic| (builder.members_of.get(topic).map_or(0, Vec::len), *topic));
     let all: Vec<TopicPartition> = by_demand.into_iter().flat_map(|topic| builder.partitions(topic)).collect();
     let mut kept = BTreeSet::new();
     let mut revoked = false;

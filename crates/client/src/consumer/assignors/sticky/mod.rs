@@ -15,9 +15,9 @@ mod general;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
-use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::codec::{DecodeError, Reader};
 
 use super::{Assignment, Member, TopicRacks, is_rack_aware};

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::protocol::{Assignment, Protocol, WorkerState};
 use crate::storage::{Job, Jobs};
@@ -168,12 +168,12 @@ impl Assignor {
 /// round has not started, and is free at once.
 fn revoke_excess<'a>(loads: &mut [Load<'a>], of_tasks: bool, total: usize, free: &mut Vec<&'a Job>) {
     let members = loads.len();
-    loads.sort_by_cached_key(|load| Reverse(load.count(of_tasks)));
+    loads.shared_sort_by_cached_key(|load| Reverse(load.count(of_tasks)));
     for (rank, load) in loads.iter_mut().enumerate() {
         let share = total / members + usize::from(rank < total % members);
         let excess = load.count(of_tasks).saturating_sub(share);
         // The highest numbers go first, which spreads the tasks of each connector.
-        load.kept.sort_by_key(|job| (job.task.is_some() == of_tasks, job.task));
+        load.kept.shared_sort_by_key(|job| (job.task.is_some() == of_tasks, job.task));
         for job in load.kept.split_off(load.kept.len() - excess) {
             match load.result.assigned.remove(job) {
                 true => free.push(job),
@@ -276,7 +276,7 @@ mod tests {
             let eager = assignor.assign(Protocol::Eager, &jobs, &members, SECOND).into_values().map(|it| it.assigned).collect();
             for shares in [members.into_values().map(|state| state.held).collect::<Vec<_>>(), eager] {
                 let mut all: Vec<&Job> = shares.iter().flatten().collect();
-                all.sort();
+                all.shared_sort();
                 prop_assert!(all.into_iter().eq(&jobs));
                 for of_tasks in [false, true] {
                     let counts = || shares.iter().map(|share| share.iter().filter(|job| job.task.is_some() == of_tasks).count());

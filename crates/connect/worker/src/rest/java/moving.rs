@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use bytes::Bytes;
 use hyper::{Method, Response, StatusCode};
 use ottla_connect_api::{JsonMap, Properties};
@@ -358,8 +359,8 @@ impl Move<'_> {
 
 /// Returns the changes that turn `present` into `wanted`. Groups that share their offsets need none.
 fn difference(wanted: Offsets, present: Offsets) -> OffsetChanges {
-    let key = |partition: &JsonMap| json!(partition.iter().collect::<BTreeMap<_, _>>()).to_string();
-    let mut present: BTreeMap<String, _> = present.into_iter().map(|entry| (key(&entry.0), entry)).collect();
+    let key = |partition: &JsonMap| json!(partition.iter().collect_map()).to_string();
+    let mut present: BTreeMap<String, _> = present.into_iter().map(|entry| (key(&entry.0), entry)).collect_map();
     let is_changed = |(partition, offset): &(JsonMap, JsonMap)| present.remove(&key(partition)).is_none_or(|(_, other)| other != *offset);
     let mut changes: OffsetChanges = wanted.into_iter().filter(is_changed).map(|(partition, offset)| (partition, Some(offset))).collect();
     changes.extend(present.into_values().map(|(partition, _)| (partition, None)));

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use bytes::Bytes;
 use hyper::{Method, Response, StatusCode};
 use ottla_connect_rest::encoded;
@@ -27,7 +28,7 @@ impl Both<'_> {
     pub(super) async fn list(&self) -> Result<Response<Bytes>> {
         let (mut all, connectors) = (json_of(&self.native().list().await?), self.java.connectors().await?);
         if let Some(native) = all.as_array() {
-            let names: BTreeSet<&str> = native.iter().filter_map(Value::as_str).chain(connectors.keys().map(String::as_str)).collect();
+            let names: BTreeSet<&str> = native.iter().filter_map(Value::as_str).chain(connectors.keys().map(String::as_str)).collect_set();
             return Ok(ok(&json!(names)));
         }
         if connectors.is_empty() {

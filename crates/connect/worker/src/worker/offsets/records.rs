@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::SharedSort;
 use ottla_connect_api::{ConnectError, JsonMap, Offsets, Result};
 use ottla_wire::internal::java::hash::sort_as_map;
 use serde_json::{Value, json};
@@ -28,7 +29,7 @@ pub(super) fn parse_key(key: &[u8]) -> Option<(String, JsonMap)> {
 fn as_hash_map(map: &JsonMap) -> Value {
     let mut fields: Vec<(&String, &Value)> = map.iter().collect();
     // Fields of one bucket keep their order, which must not depend on the order of `map`.
-    fields.sort_by_key(|(name, _)| *name);
+    fields.shared_sort_by_key(|(name, _)| *name);
     sort_as_map(&mut fields, |(name, _)| name.as_str());
     Value::Object(fields.into_iter().map(|(name, value)| (name.clone(), value.clone())).collect())
 }

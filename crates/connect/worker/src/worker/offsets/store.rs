@@ -6,9 +6,10 @@
 //! Source: `KafkaOffsetBackingStore`, `ConnectorOffsetBackingStore`.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_client::{ClientKind, ConsumerRecord};
 use ottla_connect_api::{ConnectError, Offsets, Result};
 use tokio::time::timeout;
@@ -52,7 +53,7 @@ impl Backing {
         let table = Table::default();
         let (shared, mut places) = (table.clone(), Places::default());
         let apply = move |records: &[ConsumerRecord]| {
-            let mut table = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut table = shared.lock();
             for record in records {
                 let Some((key, (connector, _))) = record.key.as_deref().and_then(|key| Some((key, parse_key(key)?))) else { continue };
                 if !places.is_newest(key, record.partition, record.timestamp) {
@@ -75,7 +76,7 @@ impl Backing {
             Backing::Topic { name, log, table } => {
                 let reason = "the brokers are away, or a transaction in it is still open";
                 timeout(LIMIT, log.read_to_end()).await.map_err(|_| ConnectError::retriable(format!("cannot read {name}: {reason}")))??;
-                Ok(table.lock().unwrap_or_else(PoisonError::into_inner).get(connector).cloned().unwrap_or_default())
+                Ok(table.lock().get(connector).cloned().unwrap_or_default())
             }
         }
     }

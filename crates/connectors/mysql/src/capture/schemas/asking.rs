@@ -10,6 +10,7 @@ use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::{Events, TableId};
 use ottla_wire::common::inert;
+use ottla_wire::internal::Collect;
 
 use super::{Schemas, defined, replay};
 use crate::capture::cascades::Cascades;
@@ -98,7 +99,7 @@ impl Schemas {
         let (settings, has_all_keys) = (self.settings.clone(), self.facts.is_mariadb || self.facts.is_at_least(9));
         loop {
             let cascades = Cascades::new(&self.catalog, |table| settings.captures(table), |key| has_all_keys || !key.may_be_ignored)?;
-            let mut unknown: BTreeSet<_> = cascades.parents().filter(|table| self.catalog.table(table).is_err()).cloned().collect();
+            let mut unknown: BTreeSet<_> = cascades.parents().filter(|table| self.catalog.table(table).is_err()).cloned().collect_set();
             for (table, known) in self.catalog.tables() {
                 if known.is_err() && settings.captures(table)? {
                     unknown.insert(table.clone());

@@ -9,10 +9,10 @@
 //! A standby decodes only what it has replayed, so there is nothing to wait for.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ottla_connect_api::{ConnectError, Result};
+use ottla_wire::internal::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::capture::reader::malformed;
@@ -71,12 +71,8 @@ impl Commits {
         Ok(Commits(Mutex::new(Sent { recent: VecDeque::new(), horizon })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Sent> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn add(&self, xid: u32) {
-        let mut sent = self.lock();
+        let mut sent = self.0.lock();
         sent.recent.push_back(xid);
         if sent.recent.len() > KEPT
             && let Some(oldest) = sent.recent.pop_front().filter(|oldest| !precedes(*oldest, sent.horizon))
@@ -87,7 +83,7 @@ impl Commits {
 
     /// Forgets what is visible, and returns the rest with the horizon.
     fn doubtful(&self, visible: &Visible) -> (Vec<u32>, u32) {
-        let mut sent = self.lock();
+        let mut sent = self.0.lock();
         sent.recent.retain(|xid| visible.lacks(*xid));
         (sent.recent.iter().copied().collect(), sent.horizon)
     }

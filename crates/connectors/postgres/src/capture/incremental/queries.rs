@@ -11,6 +11,7 @@ use bytes::BytesMut;
 use ottla_connect_api::{ConnectError, Result, async_trait};
 use ottla_connector_capture::TableId;
 use ottla_connector_capture::incremental::{Definition, Key, Piece, Readable, Reader, Scan, SortColumn};
+use ottla_wire::internal::SharedSort;
 use postgres_protocol::message::frontend;
 use tokio::time::{Instant, sleep};
 
@@ -203,7 +204,7 @@ impl Reader for Queries {
             is_unique: detail.flag(2),
         };
         let mut key: Vec<usize> = (0..attributes.len()).filter(|&place| attributes[place].key_place.is_some()).collect();
-        key.sort_by_key(|&place| attributes[place].key_place);
+        key.shared_sort_by_key(|&place| attributes[place].key_place);
         let index: Vec<usize> = (0..details.len()).filter(|&place| has_index && details[place].flag(3)).collect();
         let identity = if index.is_empty() { key.clone() } else { index };
         let columns = attributes.iter().zip(&details).map(column).collect();

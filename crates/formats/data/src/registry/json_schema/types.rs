@@ -3,6 +3,7 @@
 
 use indexmap::IndexMap;
 use ottla_schema::Dependency;
+use ottla_wire::internal::SharedSort;
 use serde_json::Value as Json;
 
 use super::{ENUM, NULL_SYMBOL, ONE_OF, values};
@@ -161,7 +162,7 @@ impl<'a> Reader<'a> {
             schema.optional |= self.options.optional_for_nonrequired && !properties.required.contains(name);
             fields.push((place.json["connect.index"].as_i64().unwrap_or(place_in_text), Field::new(*name, schema)));
         }
-        fields.sort_by_key(|field| field.0);
+        fields.shared_sort_by_key(|field| field.0);
         Ok(Schema::structure(fields.into_iter().map(|field| field.1).collect()))
     }
 

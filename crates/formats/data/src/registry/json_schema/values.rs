@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use indexmap::IndexMap;
 use ottla_java::json::list;
+use ottla_wire::internal::SharedSort;
 use serde_json::value::RawValue;
 
 use crate::registry::model::{
@@ -136,7 +137,7 @@ impl Reader {
             Type::Map(..) => members.len(),
             _ => branch.fields().iter().filter(|field| members.contains_key(&field.name)).count(),
         };
-        branches.sort_by_cached_key(|(_, branch)| std::cmp::Reverse(known(&branch.schema)));
+        branches.shared_sort_by_cached_key(|(_, branch)| std::cmp::Reverse(known(&branch.schema)));
         let (before, mut best) = (self.dropped, None::<(usize, usize, Value)>);
         for (index, branch) in branches {
             if best

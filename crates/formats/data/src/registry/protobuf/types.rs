@@ -5,6 +5,7 @@ use std::sync::Once;
 use indexmap::IndexMap;
 use ottla_schema::limits::DEPTH;
 use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Presence, Scalar, Types};
+use ottla_wire::internal::SharedSort;
 
 use super::{DATE, DECIMAL, ENUM, PRECISION, TAG, TIME, TIMESTAMP, TYPE, UNION, WRAPPERS};
 use crate::registry::model::Budget;
@@ -107,7 +108,7 @@ impl Mapper<'_> {
     fn slots(&mut self, message: &MessageType) -> Result<(Vec<Field>, Message)> {
         // Connect's struct has the oneofs first.
         let mut members: Vec<(usize, &Member)> = message.members.iter().enumerate().collect();
-        members.sort_by_key(|(_, member)| (member.oneof.unwrap_or(usize::MAX), member.position));
+        members.shared_sort_by_key(|(_, member)| (member.oneof.unwrap_or(usize::MAX), member.position));
         let (mut mappings, mut slots, mut fields) = (Vec::new(), IndexMap::new(), Vec::new());
         for (slot, group) in members.chunk_by(|(_, one), (_, next)| one.oneof.is_some() && one.oneof == next.oneof).enumerate() {
             let (mut own, mut indexes) = (Vec::new(), IndexMap::new());
@@ -132,7 +133,7 @@ impl Mapper<'_> {
             }
             fields.push(field);
         }
-        mappings.sort_by_key(|(index, _)| *index);
+        mappings.shared_sort_by_key(|(index, _)| *index);
         Ok((fields, Message { mappings: mappings.into_iter().map(|(_, mapping)| mapping).collect(), slots }))
     }
 

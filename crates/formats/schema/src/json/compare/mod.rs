@@ -10,6 +10,7 @@ use std::collections::{HashMap, VecDeque};
 use std::mem::discriminant;
 
 use fancy_regex::Regex;
+use ottla_wire::internal::SharedSort;
 
 use crate::compatibility::Policy;
 use crate::json::assertions;
@@ -266,7 +267,7 @@ impl<'a> Comparison<'a> {
         let mut partners: Vec<Option<(usize, OutcomeId)>> = vec![None; old.members.len()];
         let unchanged: Vec<Option<usize>> = old.members.keys().map(|key| new.members.get_index_of(key)).collect();
         let mut order: Vec<usize> = (0..old.members.len()).collect();
-        order.sort_by_key(|row| unchanged[*row].is_none());
+        order.shared_sort_by_key(|row| unchanged[*row].is_none());
         for start in order {
             let mut reached: HashMap<usize, (usize, OutcomeId)> = HashMap::new();
             let mut rows = VecDeque::from([start]);

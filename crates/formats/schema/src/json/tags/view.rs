@@ -4,6 +4,8 @@
 use std::borrow::Cow;
 use std::cell::Cell;
 
+use ottla_wire::internal::SharedSort;
+
 use crate::json::documents::{Documents, Target};
 use crate::json::graph::Type;
 use crate::json::load::{self, Part, Typed};
@@ -116,7 +118,7 @@ impl<'a> Viewer<'a> {
     pub(super) fn sorted(&self, members: Vec<View<'a>>) -> Outcome<Vec<View<'a>>> {
         let mut ranked =
             members.into_iter().map(|member| Ok((self.rank(member.clone(), REFERENCES)?, member))).collect::<Outcome<Vec<_>>>()?;
-        ranked.sort_by(|one, other| one.0.cmp(&other.0));
+        ranked.shared_sort_by(|one, other| one.0.cmp(&other.0));
         Ok(ranked.into_iter().map(|(_, member)| member).collect())
     }
 
@@ -171,7 +173,7 @@ impl<'a> Viewer<'a> {
             rank.inner.push(self.rank(view, references)?);
         }
         if rank.kind == "combined" {
-            rank.inner.sort();
+            rank.inner.shared_sort();
         }
         rank.inner_count = rank.inner.len();
         Ok(rank)

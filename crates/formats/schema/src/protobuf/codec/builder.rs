@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::mem::take;
 
 use indexmap::{IndexMap, IndexSet};
+use ottla_wire::internal::SharedSort;
 
 use super::scalar::Scalar;
 use super::types::{EnumType, Kind, Member, MessageType, Types, WasGroup, WellKnown};
@@ -286,7 +287,7 @@ impl<'a> Builder<'a> {
 /// Sorts the fields of a message, and refuses two that records or their JSON could not tell apart.
 fn check_members(message: &mut MessageType, purpose: Purpose, is_type: impl Fn(&str) -> bool) -> Built {
     let MessageType { full_name, members, oneofs, .. } = message;
-    members.sort_by_key(|member| member.number);
+    members.shared_sort_by_key(|member| member.number);
     if let Some([first, second]) = members.windows(2).find(|pair| pair[0].number == pair[1].number) {
         return Err(invalid(format!("{full_name} uses the field number {} for both {} and {}", first.number, first.name, second.name)));
     }
@@ -319,7 +320,7 @@ fn separate_json_names(members: &mut [Member]) {
 
 fn index_members(message: &mut MessageType) {
     let mut members = take(&mut message.members);
-    members.sort_by_key(|member| member.number);
+    members.shared_sort_by_key(|member| member.number);
     // A name of JSON wins over another field's declared name.
     message.by_key.extend(members.iter().map(|member| member.name.clone()).zip(0..));
     message.by_key.extend(members.iter().map(|member| member.json_name.clone()).zip(0..));

@@ -1,5 +1,6 @@
 //! Writes the record that a JSON text describes. Fields go out in the order of their numbers, as
 //! with other writers, so that equal keys have equal bytes.
+#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::collections::HashMap;
 

@@ -3,6 +3,7 @@
 //!
 //! Invariant: only the messages that lead to the current one are held, and only as slices of the
 //! record. So the memory is a small multiple of the record's size, whatever the schema.
+#![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::collections::HashMap;
 use std::ops::Range;

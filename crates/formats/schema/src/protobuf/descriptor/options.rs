@@ -2,6 +2,7 @@
 //! directions. Each table is in the order of the canonical text.
 
 use indexmap::IndexMap;
+use ottla_wire::internal::SharedSort;
 
 use super::fields::{Encoded, Fields};
 use crate::model::SchemaError;
@@ -239,7 +240,7 @@ pub(super) fn write(options: &[Setting], table: &[Known]) -> Encoded {
 
 fn write_message(mut by_name: IndexMap<String, Vec<Value>>, table: &[Known]) -> Encoded {
     let mut present: Vec<_> = table.iter().filter_map(|known| Some((known, by_name.swap_remove(known.0)?))).collect();
-    present.sort_by_key(|(known, _)| known.1);
+    present.shared_sort_by_key(|(known, _)| known.1);
     let mut out = Encoded::default();
     present.into_iter().for_each(|(known, values)| write_field(&mut out, known.1, &known.2, values));
     out

@@ -10,7 +10,9 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
 use ottla_wire::protocol::messages::leave_group_response::MemberResponse;
-use ottla_wire::protocol::messages::{HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse};
+use ottla_wire::protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
+};
 
 use super::heartbeat::{MemberUpdate, dynamic_member, known_static_member, static_member};
 use super::member::without_epochs;

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{ConsumerGroup, ConsumerGroupMember, PartitionEpochs};
@@ -81,7 +82,7 @@ impl Reconciliation<'_> {
         let mut to_revoke = PartitionEpochs::new();
         let mut to_assign = TopicPartitions::new();
         let mut waits = false;
-        let topics: BTreeSet<Uuid> = self.target.keys().chain(member.assigned_partitions.keys()).copied().collect();
+        let topics: BTreeSet<Uuid> = self.target.keys().chain(member.assigned_partitions.keys()).copied().collect_set();
         for topic in topics {
             let target = self.target.get(&topic).filter(|_| self.subscribed_topics.contains(&topic));
             let current = member.assigned_partitions.get(&topic);

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions as ResponseTopicPartitions};
+use ottla_wire::protocol::messages::consumer_group_describe_response::{
+    Assignment, DescribedGroup, Member, TopicPartitions as ResponseTopicPartitions,
+};
 
 use super::member::without_epochs;
 use super::{ConsumerGroup, ConsumerGroupMember};

@@ -69,7 +69,9 @@ impl ConsumerGroupMember {
     }
 
     /// Returns the protocol name for a classic member, which is the first one that it supports.
-    pub(super) fn classic_protocol(&self) -> Option<&ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicProtocol> {
+    pub(super) fn classic_protocol(
+        &self,
+    ) -> Option<&ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicProtocol> {
         self.classic.as_ref()?.supported_protocols.first()
     }
 

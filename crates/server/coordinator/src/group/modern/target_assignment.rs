@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_wire::common::uuid::Uuid;
 use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::common::uuid::Uuid;
 
 use super::assignor::{GroupSpec, MemberSpec, PartitionAssignor, PartitionAssignorError};
 use super::{ModernGroup, ModernMember, SubscriptionType, TopicPartitions};

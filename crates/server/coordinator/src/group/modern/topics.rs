@@ -8,10 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use ottla_log::metadata::image::{MetadataImage, TopicImage};
+use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use twox_hash::XxHash3_64;
-use ottla_wire::common::uuid::Uuid;
-use ottla_log::metadata::image::{MetadataImage, TopicImage};
 
 /// The version of the hash, which is a part of the hashed bytes.
 const TOPIC_HASH_MAGIC_BYTE: u8 = 0;
@@ -95,7 +95,7 @@ impl Topics {
     /// Returns the metadata hash of a group that reads these topics, or 0 if none of them exists.
     pub fn group_hash<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) -> i64 {
         // Sorted by name, which is the order of the hash.
-        let names: BTreeSet<&str> = names.into_iter().collect();
+        let names: BTreeSet<&str> = names.into_iter().collect_set();
         let mut bytes = Vec::with_capacity(names.len() * 8);
         for name in names {
             let Some(topic) = self.image.topics.topic(name) else { continue };

@@ -1,11 +1,17 @@
 //! The records of share groups. Source: `GroupCoordinatorRecordHelpers`.
 
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::messages::{ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue, ShareGroupMetadataKey, ShareGroupMetadataValue, ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue, ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue, share_group_current_member_assignment_value, share_group_state_partition_metadata_value, share_group_target_assignment_member_value};
+use ottla_wire::protocol::messages::{
+    ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataKey,
+    ShareGroupMemberMetadataValue, ShareGroupMetadataKey, ShareGroupMetadataValue, ShareGroupStatePartitionMetadataKey,
+    ShareGroupStatePartitionMetadataValue, ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue,
+    ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue, share_group_current_member_assignment_value,
+    share_group_state_partition_metadata_value, share_group_target_assignment_member_value,
+};
 
+use super::{InitTopic, ShareGroup, ShareGroupMember, StatePartitions};
 use crate::group::modern::TopicPartitions;
 use crate::group::records::GroupRecord;
-use super::{InitTopic, ShareGroup, ShareGroupMember, StatePartitions};
 
 pub(super) fn member_metadata(group_id: &str, member: &ShareGroupMember) -> GroupRecord {
     let value = ShareGroupMemberMetadataValue {

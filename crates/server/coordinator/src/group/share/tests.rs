@@ -1,13 +1,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_wire::common::random::Random;
-use ottla_wire::common::uuid::Uuid;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{MetadataImage, Provenance};
-use ottla_wire::protocol::messages::alter_share_group_offsets_request::{AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
 use ottla_wire::protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use ottla_wire::protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, PartitionRecord, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicRecord};
+use ottla_wire::protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, PartitionRecord, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse, TopicRecord,
+};
 
 use super::*;
 use crate::group::config::GroupCoordinatorConfig;

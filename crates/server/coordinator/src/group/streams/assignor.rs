@@ -11,7 +11,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use ottla_wire::internal::Collect;
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::internal_topics::ConfiguredSubtopology;
 use super::task_offsets::OffsetSums;
@@ -218,7 +218,7 @@ impl Assignor {
             }
             assignor.note_copies(place, &spec.previous.standby, hints.and_then(|hints| hints.offsets));
         }
-        assignor.copies.values_mut().for_each(|copies| copies.sort());
+        assignor.copies.values_mut().for_each(|copies| copies.shared_sort());
         assignor
     }
 
@@ -286,7 +286,7 @@ impl Assignor {
     fn assign_active(&mut self, mut tasks: Vec<TaskId>) -> Option<()> {
         // Assignments are made in ranges. With the tasks sorted by partition, each member can keep
         // a part of its range.
-        tasks.sort_by_cached_key(by_partition);
+        tasks.shared_sort_by_cached_key(by_partition);
         tasks.retain(|task| {
             let previous = self.previous_active.get(task).copied().filter(|&member| self.has_room(member, &self.active_quota));
             previous.inspect(|&member| self.give(member, task, true)).is_none()
@@ -295,7 +295,7 @@ impl Assignor {
             let previous = self.least_loaded_copy(task, &|_| true).filter(|&member| self.has_room(member, &self.active_quota));
             previous.inspect(|&member| self.give(member, task, true)).is_none()
         });
-        tasks.sort();
+        tasks.shared_sort();
         let mut queue = self.queue();
         for task in tasks {
             let process = queue.processes.first()?.1;
@@ -307,7 +307,7 @@ impl Assignor {
     /// Returns the number of copies that could not be placed.
     fn assign_standby(&mut self, mut tasks: Vec<TaskId>) -> usize {
         let mut rest: Vec<(TaskId, usize)> = Vec::new();
-        tasks.sort_by_cached_key(by_partition);
+        tasks.shared_sort_by_cached_key(by_partition);
         for task in tasks.into_iter().rev() {
             for given in 0..self.standby_replicas {
                 let Some(member) = self.sticky_standby(&task) else {
@@ -317,7 +317,7 @@ impl Assignor {
                 self.give(member, &task, false);
             }
         }
-        rest.sort();
+        rest.shared_sort();
         let mut queue = self.queue();
         let mut unplaced = 0;
         for (task, copies) in rest.into_iter().rev() {
@@ -368,9 +368,9 @@ impl Assignor {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::common::random::Random;
     use super::*;
     use crate::group::streams::internal_topics::ConfiguredInternalTopic;
+    use ottla_wire::common::random::Random;
 
     fn subtopologies(tasks: &[(&str, i32, bool)]) -> BTreeMap<String, ConfiguredSubtopology> {
         let configured = |&(id, number_of_tasks, stateful): &(&str, i32, bool)| {
@@ -472,7 +472,7 @@ mod tests {
 
     fn each_active_task_has_one_owner(topology: &BTreeMap<String, ConfiguredSubtopology>, assignment: &BTreeMap<String, Tasks>) {
         let mut given: Vec<TaskId> = assignment.values().flat_map(|tasks| ids(&tasks.active)).collect();
-        given.sort();
+        given.shared_sort();
         assert_eq!(given, task_ids(topology, false));
     }
 

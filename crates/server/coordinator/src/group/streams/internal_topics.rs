@@ -386,10 +386,10 @@ fn summarize<'a>(names: impl Iterator<Item = &'a str>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use ottla_wire::protocol::error_code::ErrorCode;
     use ottla_wire::protocol::messages::StreamsGroupTopologyValue;
     use ottla_wire::protocol::messages::streams_group_topology_value::{CopartitionGroup, TopicConfig};
-    use super::*;
 
     fn topic(name: &str, partitions: i32) -> TopicInfo {
         TopicInfo { name: name.to_owned(), partitions, ..Default::default() }

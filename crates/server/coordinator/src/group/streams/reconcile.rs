@@ -10,6 +10,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
+
 use super::StreamsError;
 use super::member::{MemberState, StreamsGroupMember};
 use super::tasks::{AssignedTasks, TaskSets, Tasks, contains, ids, insert, take};
@@ -142,7 +144,7 @@ impl Difference {
 fn difference(current: &TaskSets, target: &TaskSets, is_taken: &dyn Fn(&str, i32) -> bool) -> Difference {
     let mut difference = Difference::default();
     let nothing = BTreeSet::new();
-    let subtopologies: BTreeSet<&String> = current.keys().chain(target.keys()).collect();
+    let subtopologies: BTreeSet<&String> = current.keys().chain(target.keys()).collect_set();
     for subtopology in subtopologies {
         let has = current.get(subtopology).unwrap_or(&nothing);
         let wants = target.get(subtopology).unwrap_or(&nothing);
@@ -162,8 +164,8 @@ fn difference(current: &TaskSets, target: &TaskSets, is_taken: &dyn Fn(&str, i32
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::protocol::error_code::ErrorCode;
     use super::*;
+    use ottla_wire::protocol::error_code::ErrorCode;
 
     /// The active tasks and copies of subtopology 0 by partition, with their processes.
     #[derive(Default)]

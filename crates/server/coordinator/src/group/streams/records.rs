@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::protocol::messages::streams_group_metadata_value::LastAssignmentConfig;
-use ottla_wire::protocol::messages::{StreamsGroupCurrentMemberAssignmentKey, StreamsGroupMemberMetadataKey, StreamsGroupMetadataKey, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyKey, StreamsGroupTopologyValue};
+use ottla_wire::protocol::messages::{
+    StreamsGroupCurrentMemberAssignmentKey, StreamsGroupMemberMetadataKey, StreamsGroupMetadataKey, StreamsGroupMetadataValue,
+    StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue,
+    StreamsGroupTopologyKey, StreamsGroupTopologyValue,
+};
 
 use super::StreamsGroup;
 use super::member::StreamsGroupMember;

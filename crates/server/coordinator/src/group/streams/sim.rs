@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::histories;
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::tasks::{AssignedTasks, TaskId, ids, take};
@@ -266,7 +267,7 @@ fn converges(sim: &mut Sim) {
     let group = group(&sim.h.shard);
     assert_eq!(group.state(), StreamsGroupState::Stable, "seed {seed}");
     let mut active: Vec<TaskId> = sim.clients.iter().flat_map(|client| ids(&client.owned.active)).collect();
-    active.sort();
+    active.shared_sort();
     let all: Vec<TaskId> = (0..TASKS).map(|partition| TaskId { subtopology_id: "0".to_owned(), partition }).collect();
     assert_eq!(active, all, "seed {seed}");
     let processes = sim.clients.iter().map(|client| &client.process).collect::<BTreeSet<_>>().len();

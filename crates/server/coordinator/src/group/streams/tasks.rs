@@ -6,7 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::protocol::messages::{streams_group_current_member_assignment_value as current_value, streams_group_describe_response as describe_response, streams_group_heartbeat_request as heartbeat_request, streams_group_heartbeat_response as heartbeat_response, streams_group_target_assignment_member_value as target_value};
+use ottla_wire::protocol::messages::{
+    streams_group_current_member_assignment_value as current_value, streams_group_describe_response as describe_response,
+    streams_group_heartbeat_request as heartbeat_request, streams_group_heartbeat_response as heartbeat_response,
+    streams_group_target_assignment_member_value as target_value,
+};
 
 /// Tasks of one kind: subtopology -> partition numbers.
 pub type TaskSets = BTreeMap<String, BTreeSet<i32>>;

@@ -4,10 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
+use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::messages::streams_group_describe_response as describe_response;
 use ottla_wire::protocol::messages::streams_group_heartbeat_request as heartbeat_request;
-use ottla_wire::protocol::messages::streams_group_topology_value::{CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo};
+use ottla_wire::protocol::messages::streams_group_topology_value::{
+    CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
+};
 
 use super::StreamsError;
 
@@ -104,7 +106,7 @@ fn described_topics(topics: &[TopicInfo]) -> Vec<describe_response::TopicInfo> {
             ..Default::default()
         })
         .collect();
-    described.sort_by(|left, right| left.name.cmp(&right.name));
+    described.shared_sort_by(|left, right| left.name.cmp(&right.name));
     described
 }
 

@@ -9,7 +9,9 @@
 use std::collections::HashSet;
 
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::streams_group_describe_response::{TopologyDescription, TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology};
+use ottla_wire::protocol::messages::streams_group_describe_response::{
+    TopologyDescription, TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology,
+};
 use ottla_wire::protocol::messages::streams_group_topology_description_update_request as sent;
 
 use super::StreamsError;

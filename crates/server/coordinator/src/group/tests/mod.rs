@@ -11,10 +11,11 @@ mod static_members;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use ottla_wire::common::uuid::Uuid;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::Provenance;
 use ottla_log::metadata::record::MetadataRecord;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::codec::{Message, Writer};
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
@@ -22,7 +23,10 @@ use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestP
 use ottla_wire::protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ottla_wire::protocol::messages::{ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest, SyncGroupRequest};
+use ottla_wire::protocol::messages::{
+    ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest,
+    SyncGroupRequest,
+};
 use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
 
 use super::classic_group::CONSUMER_PROTOCOL_TYPE;
@@ -298,7 +302,7 @@ impl Harness {
         let leader = responses[0].leader.clone();
         let generation = responses[0].generation_id;
         let mut ids: Vec<String> = responses.iter().map(|r| r.member_id.clone()).collect();
-        ids.sort_by_key(|id| *id != leader);
+        ids.shared_sort_by_key(|id| *id != leader);
         let assignments: Vec<(String, String)> = ids.iter().map(|id| (id.clone(), format!("of {id}"))).collect();
         let borrowed: Vec<(&str, &str)> = assignments.iter().map(|(a, b)| (a.as_str(), b.as_str())).collect();
         let mut waiters = Vec::new();

@@ -24,6 +24,8 @@ mod tests;
 
 use std::cmp::Reverse;
 
+use ottla_wire::internal::SharedSort;
+
 use super::CheckedLog;
 use crate::storage::errors::StorageError;
 use crate::storage::log_dirs::CLUSTER_METADATA_DIR;
@@ -80,7 +82,7 @@ impl Comparison<'_> {
         }
         let mut groups = self.groups(last)?;
         // If only one replica of an epoch is different, it is more likely to be the damaged one.
-        groups.sort_by_key(|group| Reverse((self.rest[group[0]].epoch(), group.len())));
+        groups.shared_sort_by_key(|group| Reverse((self.rest[group[0]].epoch(), group.len())));
         let winners = groups.remove(0);
         let mut differing = Vec::new();
         for group in groups {

@@ -101,6 +101,7 @@ fn each_batch(stray: &Path, visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageEr
 mod tests {
     use std::path::PathBuf;
 
+    use ottla_wire::internal::SharedSort;
     use ottla_wire::common::topic_partition::TopicPartition;
     use ottla_wire::common::uuid::Uuid;
 
@@ -140,7 +141,7 @@ mod tests {
         let mut checker = Checker::new(&mut found, &|_| {});
         checker.check_dir(dir).expect("checked");
         let logs = checker.logs;
-        strays.sort_by_key(|stray| CutRecords::read(stray).expect("read").first_offset);
+        strays.shared_sort_by_key(|stray| CutRecords::read(stray).expect("read").first_offset);
         (logs, strays)
     }
 

@@ -11,8 +11,10 @@
 //! Invariant: at most one thread cleans a log, and none while it is paused.
 //! Invariant: `cleaned_to` never lies beyond a truncation.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use ottla_wire::internal::sync::Mutex;
 
 #[derive(Default)]
 struct State {
@@ -39,7 +41,7 @@ pub(in crate::storage) struct Paused<'a>(&'a Cleaning);
 
 impl Cleaning {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Begins a cleaning. Returns None if another thread cleans the log or it is paused.

@@ -1,7 +1,7 @@
 //! Limits the I/O of all cleaner threads together (`log.cleaner.io.max.bytes.per.second`). Source:
 //! `Throttler`.
 
-use std::sync::{Mutex, PoisonError};
+use ottla_wire::internal::sync::Mutex;
 
 /// Shorter waits are added up until they reach this length.
 const SHORTEST_WAIT_MS: f64 = 50.0;
@@ -24,7 +24,7 @@ impl Throttle {
         if cost_ms.is_nan() || cost_ms <= 0.0 {
             return 0;
         }
-        let mut paid_until_ms = self.paid_until_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paid_until_ms = self.paid_until_ms.lock();
         *paid_until_ms = paid_until_ms.max(now_ms as f64) + cost_ms;
         let wait_ms = *paid_until_ms - now_ms as f64;
         if wait_ms < SHORTEST_WAIT_MS { 0 } else { wait_ms as u64 }

@@ -11,7 +11,9 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use ottla_wire::internal::sync::Mutex;
 
 use crate::storage::errors::StorageError;
 
@@ -21,15 +23,11 @@ static IS_ANY_BARRED: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static THREAD: Arc<Thread> = {
-        let (thread, mut threads) = (Arc::<Thread>::default(), lock(&THREADS));
+        let (thread, mut threads) = (Arc::<Thread>::default(), THREADS.lock());
         threads.retain(|known| known.strong_count() > 0);
         threads.push(Arc::downgrade(&thread));
         thread
     };
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// What one thread is doing. Only that thread changes it.
@@ -53,7 +51,7 @@ impl Thread {
     /// Returns the file of the call with this number, and whether that is a bulk call. Returns `None`
     /// if the call has ended.
     pub(in crate::storage) fn target(&self, call: u64) -> Option<(PathBuf, bool)> {
-        let target = lock(&self.target);
+        let target = self.target.lock();
         let path = match target.descriptor {
             // The kernel knows the name without asking the disk.
             Some(descriptor) => std::fs::read_link(format!("/proc/self/fd/{descriptor}")).unwrap_or_default(),
@@ -63,7 +61,7 @@ impl Thread {
     }
 
     pub(in crate::storage) fn is_in_bulk_call(&self) -> bool {
-        self.calls.current().is_some() && lock(&self.target).is_bulk
+        self.calls.current().is_some() && self.target.lock().is_bulk
     }
 }
 
@@ -89,7 +87,7 @@ impl Counter {
 
 /// Returns the threads that have ever made a call or a step, and still run.
 pub(in crate::storage) fn threads() -> Vec<Arc<Thread>> {
-    lock(&THREADS).iter().filter_map(Weak::upgrade).collect()
+    THREADS.lock().iter().filter_map(Weak::upgrade).collect()
 }
 
 /// A directory in which no further call may begin.
@@ -108,7 +106,7 @@ impl Barred {
 
 /// Has every later call there fail, as long as the process lives.
 pub(in crate::storage) fn bar(barred: Barred) {
-    lock(&BARRED).push(barred);
+    BARRED.lock().push(barred);
     IS_ANY_BARRED.store(true, Ordering::Release);
 }
 
@@ -144,7 +142,7 @@ impl Call {
 
     fn begin(path: &Path, is_bulk: bool) -> Result<Call, StorageError> {
         if IS_ANY_BARRED.load(Ordering::Acquire)
-            && let Some(barred) = lock(&BARRED).iter().find(|barred| barred.covers(path))
+            && let Some(barred) = BARRED.lock().iter().find(|barred| barred.covers(path))
         {
             return Err(barred.error.clone());
         }
@@ -162,7 +160,7 @@ impl Call {
     fn with(aim: impl FnOnce(&mut Target)) -> Call {
         // This fails only while the thread ends.
         let _ = THREAD.try_with(|thread| {
-            aim(&mut lock(&thread.target));
+            aim(&mut thread.target.lock());
             thread.calls.begin();
         });
         Call(PhantomData)

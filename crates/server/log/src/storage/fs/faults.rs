@@ -21,8 +21,9 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::random::Random;
 
 use super::StorageError;
@@ -149,7 +150,7 @@ struct Sector {
 static BAD_SECTORS: Mutex<Vec<Arc<Sector>>> = Mutex::new(Vec::new());
 
 fn bad_sectors() -> MutexGuard<'static, Vec<Arc<Sector>>> {
-    BAD_SECTORS.lock().unwrap_or_else(PoisonError::into_inner)
+    BAD_SECTORS.lock()
 }
 
 fn bad_sectors_of(path: &Path) -> Vec<Arc<Sector>> {
@@ -238,14 +239,14 @@ static DISKS: Mutex<Vec<(PathBuf, Arc<Mutex<Unsynced>>)>> = Mutex::new(Vec::new(
 static COUNT: AtomicUsize = AtomicUsize::new(0);
 
 fn disks() -> MutexGuard<'static, Vec<(PathBuf, Arc<Mutex<Unsynced>>)>> {
-    DISKS.lock().unwrap_or_else(PoisonError::into_inner)
+    DISKS.lock()
 }
 
 struct Found(Arc<Mutex<Unsynced>>);
 
 impl Found {
     fn lock(&self) -> MutexGuard<'_, Unsynced> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -289,7 +290,7 @@ impl Disk {
 
     /// Makes all changes durable, as the system does in time.
     pub(crate) fn sync(&self) {
-        let mut unsynced = self.unsynced.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unsynced = self.unsynced.lock();
         unsynced.files.clear();
         unsynced.known.clear();
         unsynced.changes.clear();

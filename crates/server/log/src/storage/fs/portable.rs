@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use ottla_wire::internal::SharedSort;
 use rustix::fs::FileType;
 
 use super::{Call, LOCK_FILE, StorageError, failed, faults, sync_dir, unsynced, with_descriptor};
@@ -55,7 +56,7 @@ pub(super) fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) ->
             paths.push(path);
         }
     }
-    paths.sort();
+    paths.shared_sort();
     Ok(paths)
 }
 

@@ -9,6 +9,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
+use ottla_wire::internal::SharedSort;
+
 use super::{Log, Writer};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
@@ -61,7 +63,7 @@ impl Log {
         paths.extend(segment.mark_records_deleted()?);
         between()?;
         paths.extend(segment.mark_indexes_deleted()?);
-        paths.sort();
+        paths.shared_sort();
         paths.dedup();
         self.schedule(writer, base_offset, Arc::downgrade(segment), paths);
         Ok(())

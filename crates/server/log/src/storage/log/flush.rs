@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use super::{Log, Writer};
 use crate::storage::errors::StorageError;
@@ -158,7 +158,7 @@ impl Log {
 
     /// Brings the list of transaction indexes up to date.
     pub(super) fn list_txn_indexes(&self) -> Result<(), StorageError> {
-        let mut list = self.txn_indexes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut list = self.txn_indexes.lock();
         list.update(&self.dir(), self.all_segments().iter().map(|segment| (segment.base_offset(), segment.aborted_count())))
     }
 

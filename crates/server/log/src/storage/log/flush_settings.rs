@@ -12,7 +12,9 @@
 //! recovery point. Recovery builds both again from the records.
 
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use ottla_wire::internal::sync::Mutex;
 
 use super::{Log, Writer};
 use crate::storage::config::LogConfig;
@@ -59,7 +61,7 @@ impl Syncs {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn syncer(&self) -> Option<Arc<dyn Syncer>> {

@@ -13,7 +13,9 @@
 //! Invariant: the highest remote offset is unknown after each truncation.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{MutexGuard, OnceLock};
+
+use ottla_wire::internal::sync::Mutex;
 
 use super::Log;
 use crate::storage::errors::StorageError;
@@ -109,7 +111,7 @@ impl Tier {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.get_or_init(Box::default).lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.get_or_init(Box::default).lock()
     }
 
     pub(super) fn sheds_damage(&self) -> bool {

@@ -5,8 +5,9 @@
 //! durable.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{Hosted, LogDirs};
@@ -69,14 +70,14 @@ impl Default for Cleaners {
 impl LogDirs {
     /// Sets `log.cleaner.*`. Rounds that are running keep their settings.
     pub fn configure_cleaner(&self, config: CleanerConfig) {
-        let mut current = self.cleaners.config.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.cleaners.config.write();
         if **current != config {
             *current = Arc::new(config);
         }
     }
 
     pub(super) fn cleaner_config(&self) -> Arc<CleanerConfig> {
-        self.cleaners.config.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.cleaners.config.read().clone()
     }
 
     /// Stops all cleaning soon and prevents new rounds.
@@ -99,7 +100,7 @@ impl LogDirs {
     fn clean_filthiest(&self) -> bool {
         // A thread that chooses reads from the disks, and may never return from one that was given up.
         let is_abandoned = self.dirs.iter().any(|dir| dir.health.is_given_up());
-        let choosing = (!is_abandoned).then(|| self.cleaners.choosing.lock().unwrap_or_else(PoisonError::into_inner));
+        let choosing = (!is_abandoned).then(|| self.cleaners.choosing.lock());
         let Some((hosted, cleanable)) = self.filthiest() else { return false };
         let Some(running) = hosted.log.cleaning().begin() else { return false };
         drop(choosing);
@@ -113,7 +114,7 @@ impl LogDirs {
     /// Returns the logs in online directories whose policy includes compaction, sorted by partition.
     fn compacted(&self) -> Vec<Hosted> {
         let logs = self.hosted();
-        let mut known = self.cleaners.compacted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.cleaners.compacted.lock();
         let as_of = (logs.insertions, self.chores.config_changes());
         if known.as_of != as_of {
             let compacted = logs.iter().filter(|(_, hosted)| hosted.log.config().cleanup_policy.compact);
@@ -237,12 +238,12 @@ impl LogDirs {
     }
 
     fn metrics(&self, update: impl FnOnce(&mut CleanerMetrics)) {
-        update(&mut self.cleaners.metrics.lock().unwrap_or_else(PoisonError::into_inner));
+        update(&mut self.cleaners.metrics.lock());
     }
 
     /// Returns the metrics for the metrics endpoint.
     pub fn cleaner_metrics(&self) -> CleanerMetrics {
-        let mut metrics = self.cleaners.metrics.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut metrics = self.cleaners.metrics.lock().clone();
         metrics.uncleanable = self
             .dirs
             .iter()

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{
@@ -76,13 +77,13 @@ impl LogDirs {
                     // a partly loaded directory.
                     if let Ok(checkpoints) = dir.health.check().and_then(|()| dir.health.note(self.load_dir(index, config))) {
                         dir.loaded.store(true, Ordering::Release);
-                        recovery_points.lock().unwrap_or_else(PoisonError::into_inner).push(checkpoints.recovery_points);
+                        recovery_points.lock().push(checkpoints.recovery_points);
                     }
                 });
             }
         });
         self.end_loading();
-        for (topic_partition, offset) in recovery_points.into_inner().unwrap_or_else(PoisonError::into_inner).into_iter().flatten() {
+        for (topic_partition, offset) in recovery_points.into_inner().into_iter().flatten() {
             self.check_recovery_point(&topic_partition, offset);
         }
         let loaded = self.options.progress.now();
@@ -197,7 +198,7 @@ impl LogDirs {
             return;
         }
         let now_ms = self.options.clock.monotonic_ms();
-        let mut said_ms = said_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut said_ms = said_ms.lock();
         if now_ms.saturating_sub(*said_ms) >= SAY_EVERY_MS {
             *said_ms = now_ms;
             let what = if dir.had_clean_shutdown { "loaded" } else { "recovered" };

@@ -19,8 +19,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
@@ -75,11 +76,11 @@ pub(super) struct Moves {
 
 impl Moves {
     pub(super) fn turn(&self) -> MutexGuard<'_, ()> {
-        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
+        self.turn.lock()
     }
 
     fn announced(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
-        self.announced.lock().unwrap_or_else(PoisonError::into_inner)
+        self.announced.lock()
     }
 }
 
@@ -91,11 +92,11 @@ pub(super) fn parse_future_name(path: &Path) -> Option<TopicPartition> {
 
 impl LogDirs {
     pub(super) fn futures(&self) -> MutexGuard<'_, LogsByPartition> {
-        self.futures.lock().unwrap_or_else(PoisonError::into_inner)
+        self.futures.lock()
     }
 
     pub(super) fn preferred(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, usize>> {
-        self.preferred.lock().unwrap_or_else(PoisonError::into_inner)
+        self.preferred.lock()
     }
 
     /// Returns all replicas that are being moved.

@@ -13,7 +13,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -65,11 +65,7 @@ impl Drop for Claim<'_> {
 
 impl LogDirs {
     fn claims(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Option<usize>>> {
-        self.creating.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn new_logs(&self) -> MutexGuard<'_, Vec<Arc<Log>>> {
-        self.new_logs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.creating.lock()
     }
 
     /// Returns the log of a partition, and creates it if it is missing: in the directory chosen by
@@ -95,7 +91,7 @@ impl LogDirs {
                 found => {
                     if found.is_none() {
                         hosted.log.adopt_topic_id(topic_id)?;
-                        self.new_logs().push(hosted.log.clone());
+                        self.new_logs.lock().push(hosted.log.clone());
                     }
                     // The log was loaded with the config in the metadata from before the start.
                     hosted.log.update_config(config);
@@ -130,7 +126,7 @@ impl LogDirs {
             dir.health.check()?;
             logs.insert(topic_partition.clone(), Hosted { dir: index, log: log.clone() });
         }
-        self.new_logs().push(log.clone());
+        self.new_logs.lock().push(log.clone());
         Ok(log)
     }
 
@@ -225,7 +221,7 @@ impl LogDirs {
     /// Syncs the topic ids of new partitions and the renames of deleted ones.
     pub(super) fn sync_new(&self, index: usize) {
         let dir = &self.dirs[index];
-        let new_logs: Vec<Arc<Log>> = self.new_logs().extract_if(.., |log| log.dir().parent() == Some(&*dir.path)).collect();
+        let new_logs: Vec<Arc<Log>> = self.new_logs.lock().extract_if(.., |log| log.dir().parent() == Some(&*dir.path)).collect();
         if !dir.health.is_online() {
             return;
         }

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::LogDirs;
@@ -75,7 +76,7 @@ impl Scrub {
     }
 
     fn partitions(&self) -> BTreeSet<TopicPartition> {
-        self.dirs.logs_in(self.dir).into_iter().map(|(topic_partition, _)| topic_partition).collect()
+        self.dirs.logs_in(self.dir).into_iter().map(|(topic_partition, _)| topic_partition).collect_set()
     }
 
     /// Returns how long ago the last scrub began.

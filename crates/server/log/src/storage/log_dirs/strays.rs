@@ -3,7 +3,7 @@
 //!
 //! Invariant: nothing is deleted here, and a topic id counts before the content of a log.
 
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
@@ -14,7 +14,7 @@ use crate::storage::log::Log;
 
 impl LogDirs {
     pub(super) fn duplicates(&self) -> MutexGuard<'_, Vec<Hosted>> {
-        self.duplicates.lock().unwrap_or_else(PoisonError::into_inner)
+        self.duplicates.lock()
     }
 
     /// Adds a log that was found on disk. Another directory may have the same partition.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, ControlRecordType, Record};
 
@@ -132,7 +133,7 @@ fn offsets_grow(found: &Found) {
 
 fn what_is_gone_stays_gone(model: &mut Model, log: &Log, found: &Found) {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
-    let gone: BTreeSet<i64> = model.written.range(start, end).map(|(offset, _)| offset).filter(|offset| !found.has(*offset)).collect();
+    let gone: BTreeSet<i64> = model.written.range(start, end).map(|(offset, _)| offset).filter(|offset| !found.has(*offset)).collect_set();
     let back: Vec<&i64> = model.gone.range(start..end).filter(|offset| found.has(**offset)).collect();
     assert!(back.is_empty(), "came back: {back:?}");
     model.gone = gone;
@@ -190,7 +191,7 @@ fn epochs_agree_with_the_log(model: &Model, log: &Log, found: &Found) {
 /// Every producer with a batch in the log continues with the sequence number after its last one.
 fn producers_are_remembered(model: &Model, log: &Log, found: &Found) {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
-    let active: BTreeMap<i64, i32> = log.active_producers().iter().map(|it| (it.producer_id, it.last_sequence)).collect();
+    let active: BTreeMap<i64, i32> = log.active_producers().iter().map(|it| (it.producer_id, it.last_sequence)).collect_map();
     let mut last: BTreeMap<i64, (i64, i32)> = BTreeMap::new();
     for (offset, record) in model.written.range(0, end).filter(|(_, record)| record.sequence >= 0) {
         last.insert(record.producer_id, (offset, record.sequence));
@@ -208,7 +209,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &Found) {
     }
     // The log may have forgotten batches that were deleted and came back with a crash.
     let data = found.batches.iter().filter(|header| !header.is_control() && header.base_offset >= model.began_at);
-    let last_batches: BTreeMap<i64, i32> = data.map(|header| (header.producer_id, header.last_sequence())).collect();
+    let last_batches: BTreeMap<i64, i32> = data.map(|header| (header.producer_id, header.last_sequence())).collect_map();
     for (producer_id, sequence) in last_batches {
         assert_eq!(active.get(&producer_id), Some(&sequence), "producer {producer_id}");
     }

@@ -9,7 +9,9 @@
 use std::fs::File;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
+
+use ottla_wire::internal::sync::Mutex;
 
 use super::Segment;
 use super::walk::{Boundary, Walk, last_batches, resume};
@@ -33,7 +35,7 @@ impl KnownDamage {
     }
 
     pub(super) fn list(&self) -> MutexGuard<'_, Vec<Damage>> {
-        self.list.lock().unwrap_or_else(PoisonError::into_inner)
+        self.list.lock()
     }
 
     /// Forgets the damage in `list`, which the caller has locked, that `is_gone`.

@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_security::internal::why_network_is_inert;
 use ottla_wire::common::clock::Clock;
 use ottla_log::metadata::delta::MetadataDelta;
@@ -55,11 +56,11 @@ impl AccessControl {
 
     /// Returns how often each principal was refused something.
     pub(crate) fn denials(&self) -> BTreeMap<String, u64> {
-        self.denials.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.denials.lock().clone()
     }
 
     fn authorizer(&self) -> Arc<Authorizer> {
-        Arc::clone(&self.authorizer.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.authorizer.read())
     }
 
     pub(super) fn authorize(&self, ctx: &RequestContext, action: &Action<'_>) -> Result<(), ErrorCode> {
@@ -107,7 +108,7 @@ impl AccessControl {
 
     fn count_denial(&self, principal: &Principal) {
         let name = principal.to_string();
-        let mut denials = self.denials.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut denials = self.denials.lock();
         let has_place = denials.len() < MAX_COUNTED_PRINCIPALS || denials.contains_key(&name);
         *denials.entry(if has_place { name } else { OTHER_PRINCIPALS.to_owned() }).or_default() += 1;
     }
@@ -159,7 +160,7 @@ impl Publisher for AccessControl {
         for entry in after.values().filter(|entry| before.get(&entry.id) != Some(entry)) {
             authorizer.insert(entry.id, acl_of(entry));
         }
-        *self.authorizer.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(authorizer);
+        *self.authorizer.write() = Arc::new(authorizer);
         self.version.fetch_add(1, Ordering::Release);
     }
 }

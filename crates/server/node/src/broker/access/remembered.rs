@@ -4,8 +4,9 @@
 //! Denials are not remembered, because each one goes to the audit log.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::acls::{AclOperation, ResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_security::acl::Resource;
@@ -44,7 +45,7 @@ impl RememberedRights {
             (ResourceType::Topic, AclOperation::Write) => 2,
             _ => return decide(),
         };
-        let mut rights = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rights = self.0.lock();
         rights.take_if(|rights| rights.version != version || rights.principal != *principal);
         let rights =
             rights.get_or_insert_with(|| Box::new(Rights { version, principal: Arc::clone(principal), topics: HashMap::new(), bytes: 0 }));

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Semaphore;
 use ottla_security::sasl::SaslServer;
 use ottla_security::settings::{SettingError, Settings};
@@ -92,12 +92,12 @@ impl Gate {
     }
 
     pub(crate) fn count(&self, outcome: Outcome, mechanism: &'static str) {
-        *self.outcomes.lock().unwrap_or_else(PoisonError::into_inner).entry((outcome, mechanism)).or_default() += 1;
+        *self.outcomes.lock().entry((outcome, mechanism)).or_default() += 1;
     }
 
     /// Returns how often `outcome` has happened with each mechanism, and without one.
     pub(crate) fn counted(&self, outcome: Outcome) -> Vec<(&'static str, u64)> {
-        let outcomes = self.outcomes.lock().unwrap_or_else(PoisonError::into_inner);
+        let outcomes = self.outcomes.lock();
         let mechanisms = std::iter::once("").chain(self.mechanisms());
         mechanisms.map(|mechanism| (mechanism, outcomes.get(&(outcome, mechanism)).copied().unwrap_or(0))).collect()
     }

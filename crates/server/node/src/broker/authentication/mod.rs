@@ -15,8 +15,9 @@ mod listed_authorities;
 mod outgoing;
 mod users;
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
 
@@ -64,7 +65,7 @@ impl Authentication {
         for warning in gate.tls.iter().flat_map(ServerTls::warnings).chain(gate.sasl.iter().flat_map(SaslServer::warnings)) {
             warn!("listener {}: {warning}", gate.listener);
         }
-        let mut gates = self.gates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gates = self.gates.lock();
         gates.retain(|gate| gate.strong_count() > 0);
         gates.push(Arc::downgrade(&gate));
         Ok(Some(gate))
@@ -72,7 +73,7 @@ impl Authentication {
 
     /// Returns the gates of the open listeners.
     pub(crate) fn gates(&self) -> Vec<Arc<Gate>> {
-        self.gates.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect()
+        self.gates.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
     pub(crate) fn users(&self, image: Arc<MetadataImage>) -> impl Users {

@@ -4,8 +4,9 @@
 //! Invariant: once the node has started, only `changes` gives them new certificates.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::internal::Collect;
 use tokio::sync::watch;
 use ottla_client::conn::Credentials;
@@ -52,7 +53,7 @@ impl Outgoing {
 
     /// Returns the credentials that have TLS, by the listener that they are for.
     pub(super) fn with_tls(&self) -> BTreeMap<String, Credentials> {
-        let config = Arc::clone(&self.config.lock().unwrap_or_else(PoisonError::into_inner));
+        let config = Arc::clone(&self.config.lock());
         let all = targets(&config).into_iter().zip([&self.brokers, &self.controllers]);
         let loaded = all.filter_map(|((listener, _), loaded)| Some((listener?.clone(), loaded.borrow().clone().ok()?)));
         loaded.filter(|(_, credentials)| credentials.tls().is_some()).collect_map()
@@ -70,7 +71,7 @@ impl Outgoing {
 
     /// Credentials that cannot be read stay as they were.
     fn replace(&self, config: &Arc<BrokerConfig>, keeps_certificates: bool) {
-        let old = std::mem::replace(&mut *self.config.lock().unwrap_or_else(PoisonError::into_inner), Arc::clone(config));
+        let old = std::mem::replace(&mut *self.config.lock(), Arc::clone(config));
         if !config.differences(&old).any(|name| name.contains("ssl.") || name.contains("sasl.")) {
             return;
         }

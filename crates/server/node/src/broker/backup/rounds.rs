@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use ottla_tiered_storage::backup::cluster::{Metadata, Position, Positions, is_bookkeeping};
 use ottla_tiered_storage::backup::{Store, logs, retention};
 use tokio::sync::Semaphore;
@@ -220,7 +221,7 @@ impl Rounds {
             // A backup that is under way may lack the last schemas.
             let schemas_end = self.schemas_end().filter(|_| running.iter().all(|name| name.topic != SCHEMAS_TOPIC));
             let led = self.each_log(|this, partition, log| this.mark(partition, log).map(|mark| (Arc::clone(partition), mark))).await;
-            let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect();
+            let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect_map();
             stored.retain(|name, old| led.get(name).is_some_and(|(_, mark)| *mark == *old));
             *self.backups.stored_logs() =
                 stored.iter().map(|(name, it)| ((it.topic_id, name.partition), (it.leader_epoch, it.last_stable_offset))).collect();

@@ -1,9 +1,10 @@
 //! What the tasks of the backup share with the handlers of requests.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_tiered_storage::backup::topic::{Prepare, Progress};
 use ottla_tiered_storage::report::BackupReport;
 use tokio::sync::watch;
@@ -60,15 +61,15 @@ impl Backups {
     }
 
     pub(super) fn due(&self) -> MutexGuard<'_, BTreeMap<Part, Due>> {
-        self.due.lock().unwrap_or_else(PoisonError::into_inner)
+        self.due.lock()
     }
 
     pub(super) fn stored_logs(&self) -> MutexGuard<'_, BTreeMap<(Uuid, i32), (i32, i64)>> {
-        self.stored_logs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stored_logs.lock()
     }
 
     pub(super) fn prepared(&self) -> MutexGuard<'_, BTreeMap<Uuid, (Prepare, Progress)>> {
-        self.prepared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.prepared.lock()
     }
 
     /// Runs the backup of a part and notes how it went. A single failure is usual while brokers start

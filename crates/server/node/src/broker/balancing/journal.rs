@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use indicatif::HumanBytes;
 use ottla_balance::{Balancer, Cause, Event, Move, Name, Reason, Rules};
 use tracing::{info, warn};
@@ -86,7 +87,7 @@ impl Journal {
             self.begun.insert(one.name.clone(), Begun { copied: copied.iter().copied().fold(0, u64::saturating_add), problem, ..begun });
         }
         let planned = balancer.waiting();
-        let reasons: BTreeSet<Reason> = planned.iter().filter(|_| !rules.acts()).map(|it| it.reason).collect();
+        let reasons: BTreeSet<Reason> = planned.iter().filter(|_| !rules.acts()).map(|it| it.reason).collect_set();
         if let Some(reason) = reasons.difference(&self.advised).next() {
             let advice = if rules.is_paused { "'ottla cluster balancer resume' lets it go on" } else { TO_ACT };
             let text = format!(

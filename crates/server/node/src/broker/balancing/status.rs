@@ -4,9 +4,10 @@
 //! Invariant: a balancer whose round is overdue is called stalled, whatever it last saw.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use indicatif::{HumanBytes, HumanDuration};
 use ottla_balance::json::{of_hindrance, of_move};
 use ottla_balance::{Cause, Hindrance, Mode, Move, Reason, Trouble};
@@ -158,7 +159,7 @@ fn json_of_begun(it: &Begun, state: &str, elapsed_ms: u64) -> Value {
 
 impl Board {
     pub(super) fn shown(&self) -> MutexGuard<'_, Shown> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The settings come from `image`, so that a change shows before the next round.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use ottla_balance::marks::{self, FOLLOWER, LISTS, OF_CONTROLLER};
 use ottla_balance::{Broker, Cause, Cluster, Directory, Meter, Name, Partition, Stored};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
@@ -52,7 +53,7 @@ fn partitions(image: &MetadataImage, config: &BalancerConfig, default_min_isr: u
         let configs = image.configs.resource(&ConfigResource::topic(&topic.name));
         let value = |name: &str| configs.and_then(|configs| configs.get(name)).map_or("", |text| text.trim());
         let own = marks::entries(value(FOLLOWER.replicas)).filter(|entry| marks::is_own(OF_CONTROLLER, entry));
-        let marked: BTreeSet<(i32, i32)> = own.filter_map(marks::numbers).collect();
+        let marked: BTreeSet<(i32, i32)> = own.filter_map(marks::numbers).collect_set();
         let unthrottled = LISTS.into_iter().any(|list| marks::is_all(value(list))).then_some(Cause::ThrottlesAll);
         let (name, is_excluded) = (Arc::<str>::from(topic.name.as_str()), config.excludes(&topic.name));
         let min_isr = value("min.insync.replicas").parse().unwrap_or(default_min_isr);

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
 use ottla_balance::Move;
 use ottla_balance::marks::{self, DIRECTORY, LISTS, OF_CONTROLLER, SIDES, Side};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -68,7 +69,7 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, ne
         }
     }
     for (topic, name, list) in lists(image) {
-        let own: BTreeSet<String> = marks::entries(list).filter(|it| marks::is_own(OF_CONTROLLER, it)).map(str::to_owned).collect();
+        let own: BTreeSet<String> = marks::entries(list).filter(|it| marks::is_own(OF_CONTROLLER, it)).map(str::to_owned).collect_set();
         let key = (topic.to_owned(), name);
         let wanted = changes.lists.entry(key.clone()).or_default();
         for (entry, id) in own.iter().filter_map(|entry| Some((entry, unreported_shift(image, reports, topic, entry)?))) {

@@ -270,6 +270,7 @@ fn normalised(definition: &Definition, text: &str) -> String {
 mod tests {
     use std::sync::Arc;
 
+    use ottla_wire::internal::SharedSort;
     use ottla_wire::common::uuid::Uuid;
     use ottla_log::metadata::delta::MetadataDelta;
     use ottla_log::metadata::image::Provenance;
@@ -335,7 +336,7 @@ mod tests {
         let resource = DescribeConfigsResource { resource_type: type_.code(), resource_name: name.to_owned(), ..Default::default() };
         let mut result = describe(&config, &image, &resource, true, false);
         assert_eq!(result.error_code, 0, "{:?}", result.error_message);
-        result.configs.sort_by(|a, b| a.name.cmp(&b.name));
+        result.configs.shared_sort_by(|a, b| a.name.cmp(&b.name));
         let sources = [
             "",
             "DYNAMIC_TOPIC_CONFIG",

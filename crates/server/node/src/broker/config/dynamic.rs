@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::internal::unapplied::{FALL_BACK, PROVIDERS, is_reference};
 use ottla_wire::internal::Collect;
 use tokio::sync::watch;
@@ -189,7 +190,7 @@ impl DynamicConfig {
     /// Applies the configs that `image` sets for brokers. Returns whether the current configs have
     /// changed.
     pub fn update(&self, image: &MetadataImage) -> bool {
-        let mut last = self.last_update.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_update.lock();
         let seen = self.read(image, &last.applied, false);
         if seen == last.seen {
             return false;

@@ -1,8 +1,8 @@
 //! Logs warnings about stored configs that are unknown, have no effect, or that some nodes cannot follow.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::internal::unapplied;
 use ottla_wire::internal::Collect;
 use ottla_log::metadata::config;
@@ -34,7 +34,7 @@ impl Mentions {
     }
 
     fn tell_new(&self, resource: &str, warnings: BTreeSet<String>) {
-        let mut all = self.unapplied.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.unapplied.lock();
         let told = all.entry(resource.to_owned()).or_default();
         for warning in warnings.difference(told) {
             tracing::warn!(kind = ConfigResourceType::Broker.name(), resource, "{warning}");
@@ -61,7 +61,7 @@ impl Mentions {
             None => Some(super::unknown_config(name)),
         };
         let Some(said) = said else { return };
-        if self.ignored.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned()) {
+        if self.ignored.lock().insert(name.to_owned()) {
             let (kind, resource) = (resource.type_.name(), &resource.name);
             tracing::warn!(kind, resource, "{said}");
         }

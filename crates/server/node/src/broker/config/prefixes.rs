@@ -5,6 +5,7 @@
 //! the others. Nodes often share a file, so the settings of a listener that only
 //! `listener.security.protocol.map` knows are never refused.
 
+use ottla_wire::internal::SharedSort;
 use ottla_wire::common::suggest;
 use ottla_log::metadata::config::{self, ConfigError, variables};
 
@@ -123,7 +124,7 @@ fn misdirected(config: &BrokerConfig, name: &str) -> Option<Stray> {
     };
     let own = config.listeners.iter().map(|endpoint| &endpoint.listener).chain(&config.controller_listener_names);
     let mut own: Vec<String> = own.map(|name| name.to_lowercase()).collect();
-    own.sort();
+    own.shared_sort();
     own.dedup();
     if !own.iter().any(|name| name == listener) {
         let hint = suggest::closest(listener, own.iter().map(String::as_str)).map(|near| format!(" (did you mean {near}?)"));

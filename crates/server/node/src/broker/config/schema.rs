@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_name;
 use ottla_log::metadata::config::{self, ConfigDef, ConfigError, ConfigType, DefaultValue, Definition, rules, synonyms};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::schema::{ConfigSchema, EffectiveConfig, InvalidConfig};
 use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::DynamicConfig;
 use super::dynamic::is_static;
@@ -145,7 +145,7 @@ impl ConfigSchema for NodeConfigSchema {
                 }
             })
             .collect();
-        configs.sort_by(|a, b| a.name.cmp(&b.name));
+        configs.shared_sort_by(|a, b| a.name.cmp(&b.name));
         configs
     }
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use ottla_tiered_storage::RemoteStorage;
 use ottla_client::conn::Credentials;
 
@@ -74,7 +75,7 @@ impl TieringConfig {
 }
 
 fn client(config: &BrokerConfig, settings: &BTreeMap<String, String>) -> Result<Option<(String, Credentials)>, String> {
-    let properties: BTreeMap<String, String> = CLIENTS.iter().flat_map(|prefix| below(settings, prefix)).collect();
+    let properties: BTreeMap<String, String> = CLIENTS.iter().flat_map(|prefix| below(settings, prefix)).collect_map();
     let servers = properties.get("bootstrap.servers");
     let port_of = |server: &str| server.rsplit(':').next().and_then(|port| port.trim().parse::<u16>().ok());
     let mut endpoints = config.advertised_listeners.iter().chain(config.broker_listeners());
@@ -106,5 +107,5 @@ pub(super) fn is_secret(name: &str) -> bool {
 }
 
 fn below(settings: &BTreeMap<String, String>, prefix: &str) -> BTreeMap<String, String> {
-    settings.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))).collect()
+    settings.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))).collect_map()
 }

@@ -1,8 +1,9 @@
 //! Over which connections brokers send their heartbeats to this controller.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::broker::request_context::ConnectionFacts;
@@ -20,20 +21,16 @@ pub(crate) struct HeartbeatConnections {
 }
 
 impl HeartbeatConnections {
-    fn known(&self) -> MutexGuard<'_, BTreeMap<i32, Option<Weak<ConnectionFacts>>>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes that a heartbeat of this broker has come over `connection`.
     pub(crate) fn heard(&self, broker_id: i32, connection: &Arc<ConnectionFacts>) {
-        self.known().insert(broker_id, Some(Arc::downgrade(connection)));
-        self.claimed.lock().unwrap_or_else(PoisonError::into_inner).remove(&broker_id);
+        self.known.lock().insert(broker_id, Some(Arc::downgrade(connection)));
+        self.claimed.lock().remove(&broker_id);
     }
 
     /// Notes that another process claims this broker's id in the quorum's `epoch`. Returns for how
     /// long that has been so without a heartbeat of the broker.
     pub(crate) fn claimed_for_ms(&self, broker_id: i32, epoch: i32, now_ms: u64) -> u64 {
-        let mut claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut claimed = self.claimed.lock();
         let first = claimed.entry(broker_id).or_insert((epoch, now_ms));
         if first.0 != epoch {
             *first = (epoch, now_ms);
@@ -43,7 +40,7 @@ impl HeartbeatConnections {
 
     /// Notes that `connection` has ended, whatever it was used for.
     pub(crate) fn closed(&self, connection: &Arc<ConnectionFacts>) {
-        for known in self.known().values_mut() {
+        for known in self.known.lock().values_mut() {
             if known.take_if(|known| known.as_ptr() == Arc::as_ptr(connection)).is_some() {
                 self.ended.notify_one();
             }
@@ -52,17 +49,17 @@ impl HeartbeatConnections {
 
     /// Returns whether the connection for this broker's heartbeats is open.
     pub(crate) fn has(&self, broker_id: i32) -> bool {
-        matches!(self.known().get(&broker_id), Some(Some(_)))
+        matches!(self.known.lock().get(&broker_id), Some(Some(_)))
     }
 
     /// Returns whether this broker had a connection for its heartbeats, and has none now.
     pub(crate) fn is_lost(&self, broker_id: i32) -> bool {
-        matches!(self.known().get(&broker_id), Some(None))
+        matches!(self.known.lock().get(&broker_id), Some(None))
     }
 
     /// Forgets the connections that have ended. After a change of the leader they prove nothing.
     pub(crate) fn forget_lost(&self) {
-        self.known().retain(|_, known| known.is_some());
+        self.known.lock().retain(|_, known| known.is_some());
     }
 
     /// Waits until a connection ends. One that ended since the last call counts.

@@ -8,9 +8,10 @@
 //! Invariant: a connection closes when a response is overdue, even if nobody waits for it any more.
 //! All later requests would queue behind it.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use ottla_client::conn::{Connection, ConnectionOptions, RequestError};
@@ -201,7 +202,7 @@ impl ControllerLink {
         if self.client.is_some() || *self.leader.borrow() != *asked {
             return;
         }
-        let mut known = self.troubles.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.troubles.lock();
         if known.0 != asked.epoch {
             *known = (asked.epoch, Troubles::default());
         }
@@ -261,7 +262,7 @@ impl ControllerLink {
 
     async fn connect(&self, api: Api, (host, port): (&str, u16)) -> Result<Connection, Unanswered> {
         let connection = self.connections.connection(self.purpose(api), host, port).await.map_err(NodeError::from)?;
-        *self.last_connection.lock().unwrap_or_else(PoisonError::into_inner) = Some(connection.clone());
+        *self.last_connection.lock() = Some(connection.clone());
         Ok(connection)
     }
 
@@ -287,7 +288,7 @@ impl ControllerLink {
     /// Returns the versions of an API that the active controller serves, or `None` if requests do not
     /// go to another node.
     pub(crate) fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
-        let connection = self.last_connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let connection = self.last_connection.lock();
         let connection = connection.as_ref().filter(|_| self.leader.borrow().id != self.node_id)?;
         Some(connection.served().range_of(key).unwrap_or(VersionRange::new(0, -1)))
     }

@@ -5,9 +5,9 @@
 //! Invariant: nobody waits while the controller is known to be away, or soon after a wait ran out.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 /// The longest wait. A controller that is silent for this time loses its place too, with the default
@@ -38,7 +38,7 @@ impl Patience {
 
     /// Waits for `done` while that is worth it. The work itself must run in another task.
     pub(super) async fn wait(&self, is_away: impl Fn() -> bool, done: impl Future<Output = ()>) {
-        let ran_out = || self.ran_out.lock().unwrap_or_else(PoisonError::into_inner);
+        let ran_out = || self.ran_out.lock();
         let (begun, mut done) = (Instant::now(), std::pin::pin!(done));
         while !is_away() && ran_out().is_none_or(|at| at.elapsed() >= IMPATIENCE) {
             if timeout(LOOK_INTERVAL, &mut done).await.is_ok() {

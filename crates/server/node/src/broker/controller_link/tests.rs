@@ -1,7 +1,8 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Notify, watch};
 use ottla_wire::common::uuid::Uuid;
 use ottla_log::metadata::cache::MetadataCache;
@@ -183,7 +184,7 @@ async fn a_broker_registers_until_it_may_and_then_reports_what_it_reads() {
     let write = {
         let (metadata, offset) = (Arc::clone(&metadata), Arc::new(Mutex::new(0_i64)));
         move |record: MetadataRecord| {
-            let mut offset = offset.lock().expect("not poisoned");
+            let mut offset = offset.lock();
             *offset += 1;
             let mut delta = MetadataDelta::new(metadata.image());
             delta.replay(&record).expect("a valid record");
@@ -203,7 +204,7 @@ async fn a_broker_registers_until_it_may_and_then_reports_what_it_reads() {
             });
             asked.on(|request: BrokerHeartbeatRequest| {
                 assert_eq!((request.broker_id, request.broker_epoch), (1, 40));
-                log.lock().expect("not poisoned").push(request.want_shut_down);
+                log.lock().push(request.want_shut_down);
                 let unfenced = BrokerRegistrationChangeRecord { broker_id: 1, broker_epoch: 40, fenced: -1, ..Default::default() };
                 write(unfenced.into());
                 BrokerHeartbeatResponse { is_fenced: false, should_shut_down: request.want_shut_down, ..Default::default() }
@@ -232,14 +233,14 @@ async fn a_broker_registers_until_it_may_and_then_reports_what_it_reads() {
     assert!(metadata.image().cluster.is_active(1));
     assert_eq!(node.controller.broker_epoch(), 40);
 
-    let heartbeats = || log.lock().expect("not poisoned").len();
+    let heartbeats = || log.lock().len();
     let before = heartbeats();
     write(RegisterBrokerRecord { broker_id: 3, in_controlled_shutdown: true, ..Default::default() }.into());
     while heartbeats() == before {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     lifecycle.controlled_shutdown(Duration::from_secs(60)).await;
-    assert_eq!(log.lock().expect("not poisoned").last(), Some(&true));
+    assert_eq!(log.lock().last(), Some(&true));
 }
 
 #[tokio::test]

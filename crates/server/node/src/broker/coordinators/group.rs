@@ -7,9 +7,10 @@
 //! is loaded. For partitions that another broker leads it answers NOT_COORDINATOR. It must be
 //! registered after [`Replicas`], because it reads the partitions of [`Replicas`].
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name;
@@ -117,7 +118,7 @@ impl GroupCoordinator {
         let streams = streams_settings(config);
         let keeps_topology_descriptions = streams.keeps_descriptions;
         let new_shard = move |_| {
-            let newest = locked(&of_new_shards);
+            let newest = of_new_shards.lock();
             let mut shard = GroupShard::new(newest.config.clone(), Arc::clone(&newest.image), Random::from_entropy());
             streams.apply_to(&mut shard);
             shard
@@ -524,10 +525,10 @@ impl Publisher for GroupCoordinator {
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         // This comes before any shard is loaded, so that every new shard begins with the newest
         // image.
-        locked(&self.newest).image = Arc::clone(image);
+        self.newest.lock().image = Arc::clone(image);
         if delta.changed_configs().iter().any(|resource| resource.type_ == ConfigResourceType::Broker) {
             let config = group_config(&self.dynamic_config.current());
-            locked(&self.newest).config = config.clone();
+            self.newest.lock().config = config.clone();
             self.runtime.tell_all(move |shard, _| {
                 shard.set_config(config.clone());
                 Effects::default()
@@ -566,12 +567,6 @@ impl Publisher for GroupCoordinator {
             self.forget_topics(deleted);
         }
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // If a thread panicked with the lock, the value is still complete, because it is only ever
-    // replaced as a whole.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Finds the topics that match a group's regular expressions, and passes the result to the group's

@@ -8,8 +8,9 @@
 //! has the client ask again.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::AllocateProducerIdsRequest;
@@ -60,17 +61,13 @@ impl ProducerIds {
         ProducerIds { broker_id, blocks: Mutex::default(), wanted: Notify::new(), attempted: Notify::new() }
     }
 
-    fn blocks(&self) -> MutexGuard<'_, Blocks> {
-        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
-        self.blocks().current.is_empty()
+        self.blocks.lock().current.is_empty()
     }
 
     /// Returns a new id without waiting, or COORDINATOR_LOAD_IN_PROGRESS, after which clients retry.
     pub(crate) fn take(&self) -> Result<i64, ErrorCode> {
-        let mut blocks = self.blocks();
+        let mut blocks = self.blocks.lock();
         let id = blocks.take();
         if blocks.is_low() {
             self.wanted.notify_one();
@@ -94,7 +91,7 @@ impl ProducerIds {
             return tracing::warn!("the controller returned no producer ids: {}", ErrorCode::from_code(response.error_code).name());
         }
         let start = response.producer_id_start;
-        self.blocks().add(start..start.saturating_add(i64::from(response.producer_id_len)));
+        self.blocks.lock().add(start..start.saturating_add(i64::from(response.producer_id_len)));
     }
 
     /// Fetches a block whenever one is needed, for ever.
@@ -102,7 +99,7 @@ impl ProducerIds {
         loop {
             self.wanted.notified().await;
             // If this fails, the next request that needs an id causes another attempt.
-            if self.blocks().is_low() {
+            if self.blocks.lock().is_low() {
                 self.fetch(&controller).await;
             }
             self.attempted.notify_waiters();

@@ -11,9 +11,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
@@ -168,7 +169,7 @@ impl ShareCoordinator {
     /// Returns the offset at which each partition's log now begins, for the partitions that were
     /// pruned.
     pub(crate) fn pruned(&self) -> BTreeMap<i32, i64> {
-        self.pruned.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.pruned.lock().clone()
     }
 
     /// Deletes the redundant records at the beginning of each partition's log.
@@ -182,7 +183,7 @@ impl ShareCoordinator {
             let log = self.replicas.partition(topic_name::SHARE_GROUP_STATE, partition);
             match log.and_then(|log| log.delete_records(offset)) {
                 Ok(_) => {
-                    self.pruned.lock().unwrap_or_else(PoisonError::into_inner).insert(partition, offset);
+                    self.pruned.lock().insert(partition, offset);
                 }
                 Err(error) => tracing::warn!(partition, offset, %error, "the share group state could not be pruned"),
             }

@@ -7,8 +7,9 @@
 //! controller.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::CreateTopicsRequest;
@@ -51,7 +52,7 @@ impl StreamsTopics {
     fn state(&self) -> MutexGuard<'_, State> {
         // If a thread panicked with the lock, the worst result is a topic that is not requested
         // again.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the errors of those of these topics that could not be created recently, by name.

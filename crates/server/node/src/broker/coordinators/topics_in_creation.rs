@@ -2,8 +2,8 @@
 //! yet. Source: `inflightTopics` of `DefaultAutoTopicCreationManager`.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
 /// A channel that closes when a request to the controller has ended.
@@ -13,14 +13,10 @@ type End = watch::Receiver<()>;
 pub(crate) struct TopicsInCreation(Mutex<HashMap<String, End>>);
 
 impl TopicsInCreation {
-    fn topics(&self) -> MutexGuard<'_, HashMap<String, End>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Leaves in `names` the topics that the caller must ask for, in a request that ends with `end`.
     /// Returns the ends of the requests for all the names.
     pub(super) fn begin(&self, names: &mut Vec<&str>, end: &End) -> Vec<End> {
-        let (mut topics, mut ends) = (self.topics(), Vec::new());
+        let (mut topics, mut ends) = (self.0.lock(), Vec::new());
         names.retain(|&name| {
             let under_way = topics.entry(name.to_owned()).or_insert_with(|| end.clone());
             ends.push(under_way.clone());
@@ -30,7 +26,7 @@ impl TopicsInCreation {
     }
 
     pub(super) fn end(&self, names: &[String]) {
-        let mut topics = self.topics();
+        let mut topics = self.0.lock();
         names.iter().for_each(|name| drop(topics.remove(name)));
     }
 }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::SharedSort;
 use ottla_log::metadata::image::{ClientQuotaEntity, ClientQuotasImage};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
@@ -101,7 +102,7 @@ fn describe(quotas: &ClientQuotasImage, request: &DescribeClientQuotasRequest) -
     let in_order = |values: &BTreeMap<String, f64>| {
         let mut values: Vec<ValueData> =
             values.iter().map(|(key, &value)| ValueData { key: key.clone(), value, ..Default::default() }).collect();
-        values.sort_by_key(|value| place(&value.key));
+        values.shared_sort_by_key(|value| place(&value.key));
         values
     };
     let entry = |(entity, values): (&ClientQuotaEntity, &Arc<BTreeMap<String, f64>>)| EntryData {

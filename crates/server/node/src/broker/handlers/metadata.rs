@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
@@ -53,7 +54,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             return MetadataResponse { error_code, topics: refused.collect(), ..Default::default() };
         }
         Some(requested) if requested.iter().any(|topic| !topic.topic_id.is_zero()) => {
-            let ids: BTreeSet<Uuid> = requested.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero()).collect();
+            let ids: BTreeSet<Uuid> = requested.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero()).collect_set();
             topics.extend(ids.into_iter().map(|id| match image.topics.topic_by_id(id) {
                 Some(topic) if !access.may(Describe, Resource::topic(&topic.name)) => refusal(DENIED, None, id),
                 Some(topic) => describe(&image, topic, ctx),
@@ -61,7 +62,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             }));
         }
         Some(requested) => {
-            let names: BTreeSet<&str> = requested.iter().filter_map(|topic| topic.name.as_deref()).collect();
+            let names: BTreeSet<&str> = requested.iter().filter_map(|topic| topic.name.as_deref()).collect_set();
             let mut names = Vec::from_iter(names);
             let hidden = access.take_denied(Describe, &mut names, |name| Resource::topic(name));
             let missing: Vec<&str> = names.iter().copied().filter(|name| image.topics.topic(name).is_none()).collect();

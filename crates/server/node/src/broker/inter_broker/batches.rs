@@ -3,8 +3,9 @@
 //! `AddPartitionsToTxnManager`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::oneshot;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -48,7 +49,7 @@ impl<C: BatchedCall> Batches<C> {
 
     fn waiting(&self) -> MutexGuard<'_, BTreeMap<i32, Vec<Waiting<C>>>> {
         // Each change is a single call, so the map stays consistent even after a panic.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     /// Queues a call, whose answer the receiver gets. It must be called within a tokio runtime.

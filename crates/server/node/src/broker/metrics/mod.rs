@@ -39,11 +39,14 @@ mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use ottla_wire::internal::sync::Mutex;
 
 pub(crate) use elections::Elections;
 use ottla_client::TopicPartition;
 use ottla_client::internal::lag::Position;
+
 use recent::Recent;
 pub(crate) use requests::RequestMetrics;
 pub(crate) use topics::TopicMetrics;
@@ -103,14 +106,14 @@ impl Metrics {
 
     /// Returns the counters of a listener. The first call for a listener creates them.
     pub(crate) fn listener(&self, name: &Arc<str>) -> Arc<ListenerMetrics> {
-        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections.lock();
         Arc::clone(connections.entry(Arc::clone(name)).or_default())
     }
 
     /// Returns each listener with the number of its open connections and the number of all
     /// connections that it has ever had.
     fn connections(&self) -> Vec<(Arc<str>, i64, u64)> {
-        let connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let connections = self.connections.lock();
         let read = |metrics: &ListenerMetrics| (metrics.open.load(Ordering::Relaxed), metrics.created.load(Ordering::Relaxed));
         connections
             .iter()

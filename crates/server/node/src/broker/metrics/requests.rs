@@ -8,9 +8,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::histogram::{Histogram, Observations};
 use ottla_wire::protocol::api_key::Api;
 use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
@@ -136,7 +136,7 @@ impl RequestMetrics {
             if error_code == ErrorCode::None.code() {
                 successes += 1;
             } else {
-                *api.errors.lock().unwrap_or_else(PoisonError::into_inner).entry(error_code).or_default() += 1;
+                *api.errors.lock().entry(error_code).or_default() += 1;
             }
         });
         api.successes.fetch_add(successes, Ordering::Relaxed);
@@ -163,7 +163,7 @@ impl RequestMetrics {
 impl ApiMetrics {
     fn errors(&self) -> Vec<(&'static str, u64)> {
         let mut errors = vec![(ErrorCode::None.name(), self.successes.load(Ordering::Relaxed))];
-        let others = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let others = self.errors.lock();
         let name = |code| LaterErrorCode::from_code(code).map_or(ErrorCode::from_code(code).name(), LaterErrorCode::name);
         errors.extend(others.iter().map(|(&code, &count)| (name(code), count)));
         errors

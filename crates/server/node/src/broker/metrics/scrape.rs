@@ -12,7 +12,7 @@ mod replication;
 mod requests;
 mod tiering;
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_service::exposition::{Exposition, Format};
@@ -62,7 +62,7 @@ fn readings(node: &Node, broker: Option<&Broker>) -> (Arc<Readings>, Arc<Reading
         busy: busy(),
         quorum: node.controller.measures(),
     });
-    let earlier = node.metrics.recent.lock().unwrap_or_else(PoisonError::into_inner).compare(&now);
+    let earlier = node.metrics.recent.lock().compare(&now);
     (now, earlier)
 }
 

@@ -16,8 +16,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::internal::java::regex::Regex;
 use tracing::{debug, warn};
 use ottla_wire::common::clock::Clock;
@@ -203,10 +204,6 @@ pub(crate) struct Telemetry {
     has_subscriptions: Arc<AtomicBool>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Telemetry {
     pub(crate) fn new(max_bytes: i64, clock: Arc<dyn Clock>, random: Random, has_subscriptions: Arc<AtomicBool>) -> Telemetry {
         Telemetry {
@@ -226,12 +223,12 @@ impl Telemetry {
 
     /// Returns the number of clients that are remembered.
     pub(crate) fn instance_count(&self) -> usize {
-        lock(&self.state).instances.len()
+        self.state.lock().instances.len()
     }
 
     /// Forgets a client whose connection has ended.
     pub(crate) fn forget(&self, id: Uuid) {
-        lock(&self.state).instances.remove(&id);
+        self.state.lock().instances.remove(&id);
     }
 
     fn now_ms(&self) -> i64 {
@@ -246,10 +243,10 @@ impl Telemetry {
     ) -> GetTelemetrySubscriptionsResponse {
         let now_ms = self.now_ms();
         let id = match request.client_instance_id {
-            Uuid::ZERO => Uuid::random(&mut lock(&self.random)),
+            Uuid::ZERO => Uuid::random(&mut self.random.lock()),
             id => id,
         };
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let instance = state.instance(id, ctx, now_ms);
         let forgiven = [ErrorCode::UnknownSubscriptionId, ErrorCode::UnsupportedCompressionType].contains(&instance.last_error);
         if !instance.may_get(now_ms) && !forgiven {
@@ -297,7 +294,7 @@ impl Telemetry {
             return Err(ErrorCode::InvalidRequest);
         }
         let now_ms = self.now_ms();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let instance = state.instance(id, ctx, now_ms);
         let accepted = if instance.terminating {
             Err(ErrorCode::InvalidRequest)
@@ -365,7 +362,7 @@ impl Publisher for Telemetry {
         }
         let set = image.configs.iter().filter(|(resource, _)| is_subscription(resource.type_));
         let subscriptions = set.map(|(resource, configs)| Subscription::parse(&resource.name, configs)).collect();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.subscriptions = subscriptions;
         state.version += 1;
         self.has_subscriptions.store(!state.subscriptions.is_empty(), Ordering::Relaxed);
@@ -443,7 +440,7 @@ mod tests {
         }
 
         fn push(&self, ctx: &RequestContext, id: Uuid, adjust: impl FnOnce(&mut PushTelemetryRequest)) -> ErrorCode {
-            let subscription_id = lock(&self.telemetry.state).instances.get(&id).map_or(0, |instance| instance.subscription_id);
+            let subscription_id = self.telemetry.state.lock().instances.get(&id).map_or(0, |instance| instance.subscription_id);
             let metrics = Bytes::from_static(b"metrics");
             let mut request = PushTelemetryRequest { client_instance_id: id, subscription_id, metrics, ..Default::default() };
             adjust(&mut request);

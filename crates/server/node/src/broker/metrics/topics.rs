@@ -3,7 +3,9 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use ottla_wire::internal::sync::RwLock;
 
 macro_rules! counters {
     ($($name:ident: $metric:literal, $help:literal;)*) => {
@@ -85,16 +87,16 @@ impl TopicMetrics {
     /// Returns a topic's counters. The caller should call this rarely, because it takes a lock, and
     /// only for topics that exist.
     pub(crate) fn of(&self, topic: &str) -> Arc<TopicCounters> {
-        if let Some(found) = self.by_topic.read().unwrap_or_else(PoisonError::into_inner).get(topic) {
+        if let Some(found) = self.by_topic.read().get(topic) {
             return Arc::clone(found);
         }
-        Arc::clone(self.by_topic.write().unwrap_or_else(PoisonError::into_inner).entry(topic.to_owned()).or_default())
+        Arc::clone(self.by_topic.write().entry(topic.to_owned()).or_default())
     }
 
     /// Returns the counts of all topics together, including deleted ones, and the counts of every
     /// topic that `exists`, by name.
     pub(super) fn read(&self, exists: impl Fn(&str) -> bool) -> ([u64; METRICS.len()], Vec<(String, [u64; METRICS.len()])>) {
-        let mut by_topic = self.by_topic.write().unwrap_or_else(PoisonError::into_inner);
+        let mut by_topic = self.by_topic.write();
         by_topic.retain(|topic, counters| {
             let exists = exists(topic);
             if !exists {

@@ -1,7 +1,7 @@
 //! Limits warnings that any client can cause: the log gets a few of them and the number of the
 //! others, so that no client can fill the log.
 
-use std::sync::{Mutex, PoisonError};
+use ottla_wire::internal::sync::Mutex;
 
 /// The number of warnings that the log gets in one period.
 const AT_ONCE: u32 = 10;
@@ -22,7 +22,7 @@ impl Complaints {
     /// Returns `None` if the log must not get another warning now. Otherwise returns the number of
     /// warnings that it did not get since the last one.
     pub(crate) fn admit(&self, now_ms: u64) -> Option<u64> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         if now_ms.saturating_sub(state.period_start_ms) >= PERIOD_MS {
             (state.period_start_ms, state.told) = (now_ms, 0);
         }

@@ -5,8 +5,9 @@
 //! too. Over a new connection it gets errors for the stalled disk, and records from the others.
 
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::storage::fs::is_reserved;
 
 /// The connections over which followers fetch from a broker with several log directories.
@@ -33,14 +34,14 @@ impl Handle {
 impl FollowerConnections {
     pub(super) fn list(&self, handle: Handle) -> Handle {
         let Handle::Spare(socket) = handle else { return Handle::Listed { _socket: None } };
-        let (socket, mut sockets) = (Arc::new(socket), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let (socket, mut sockets) = (Arc::new(socket), self.0.lock());
         sockets.retain(|known| known.strong_count() > 0);
         sockets.push(Arc::downgrade(&socket));
         Handle::Listed { _socket: Some(socket) }
     }
 
     pub(crate) fn close_all(&self) {
-        let sockets = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let sockets = std::mem::take(&mut *self.0.lock());
         for socket in sockets.iter().filter_map(Weak::upgrade) {
             // This fails only if the connection has ended already.
             let _ = rustix::net::shutdown(&*socket, rustix::net::Shutdown::Both);

@@ -6,9 +6,10 @@
 //! connection's task ends only that connection.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -50,8 +51,8 @@ impl Admissions {
 
     fn connections(&self) -> MutexGuard<'_, Connections> {
         let current = self.configs.current();
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut connections = self.quotas.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
+        let mut connections = self.quotas.connections.lock();
         if known.as_ptr() != Arc::as_ptr(&current) {
             connections.update_limits(ConnectionLimits::of(&current));
             *known = Arc::downgrade(&current);

@@ -2,9 +2,11 @@
 //! closed when there are more than `max.connections` allows. Sources:
 //! `Processor.closeExcessConnections`, `Selector.lowestPriorityChannel`.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 use tokio::task::AbortHandle;
 use tracing::info;
 
@@ -35,7 +37,7 @@ impl OpenConnections {
     /// after the connection has ended.
     pub(crate) fn add(&self, listener: &Arc<str>, connection: &Arc<ConnectionFacts>, task: AbortHandle) {
         connection.begin(Instant::now(), task);
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         if entries.all.len() >= entries.sweep_at {
             entries.all.retain(|entry| entry.connection.strong_count() > 0);
             entries.sweep_at = (2 * entries.all.len()).max(ENTRIES_BEFORE_SWEEP);
@@ -46,12 +48,12 @@ impl OpenConnections {
     /// Closes the `count` connections that have been unused for the longest time, but only those of
     /// listeners for which `may_close` returns true.
     pub(crate) fn close_least_recently_used(&self, count: usize, may_close: impl Fn(&str) -> bool) {
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.lock();
         let open = entries.all.iter().filter(|entry| may_close(&entry.listener)).filter_map(|entry| entry.connection.upgrade());
         let mut open: Vec<(Instant, Arc<ConnectionFacts>)> =
             open.filter_map(|connection| Some((connection.last_used()?, connection))).collect();
         drop(entries);
-        open.sort_by_key(|&(last_used, _)| last_used);
+        open.shared_sort_by_key(|&(last_used, _)| last_used);
         let closed = open.iter().take(count).filter(|(_, connection)| connection.close()).count();
         if closed > 0 {
             info!("closed the {closed} least recently used connections: there were more than max.connections allows");

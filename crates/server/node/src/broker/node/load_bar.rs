@@ -8,10 +8,11 @@
 use std::io::{IsTerminal, Write};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use ottla_log::storage::load_progress::{LoadProgress, Loaded};
 
@@ -23,7 +24,7 @@ const REDRAW: Duration = Duration::from_millis(100);
 static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
 fn shown() -> Option<ProgressBar> {
-    SHOWN.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    SHOWN.lock().clone()
 }
 
 /// Writes the log to standard error without disturbing the bar.
@@ -64,14 +65,14 @@ impl LoadBar {
                 return;
             }
             let bar = bar(target);
-            *SHOWN.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar.clone());
+            *SHOWN.lock() = Some(bar.clone());
             loop {
                 draw(&bar, progress.now());
                 if stopped.recv_timeout(REDRAW) != Err(RecvTimeoutError::Timeout) {
                     break;
                 }
             }
-            *SHOWN.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *SHOWN.lock() = None;
             bar.finish_and_clear();
         };
         let thread = std::thread::Builder::new().name("load-bar".to_owned()).spawn(show).ok();

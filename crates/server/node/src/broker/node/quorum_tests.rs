@@ -5,9 +5,10 @@ mod faults;
 mod upgrade;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use ottla_client::conn::Connection;
@@ -54,7 +55,7 @@ impl Port {
         let accepting = tokio::spawn(async move {
             loop {
                 let (stream, address) = listener.accept().await.expect("a connection");
-                let Some(node) = behind.lock().unwrap_or_else(PoisonError::into_inner).clone() else { continue };
+                let Some(node) = behind.lock().clone() else { continue };
                 let peer = Peer {
                     address,
                     listener_name: "CONTROLLER".into(),
@@ -72,7 +73,7 @@ impl Port {
     }
 
     fn lead_to(&self, node: Option<Arc<Node>>) {
-        *self.node.lock().unwrap_or_else(PoisonError::into_inner) = node;
+        *self.node.lock() = node;
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 
+use ottla_wire::internal::Collect;
 use tokio::sync::oneshot;
 use tracing::error;
 use ottla_wire::common::clock::SystemClock;
@@ -39,7 +40,7 @@ impl TemporaryBroker {
         // `log.dirs` takes precedence over `log.dir`, so either of the caller's replaces this one.
         let defaults = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dir", path.as_str()), ("group.initial.rebalance.delay.ms", "0")];
         let properties: BTreeMap<String, String> =
-            defaults.iter().chain(properties).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+            defaults.iter().chain(properties).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect_map();
         let config = BrokerConfig::from_properties(&properties).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
 
         let (started, start) = mpsc::channel();

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use ottla_log::metadata::image::*;
 use ottla_log::metadata::loader::{CommittedBatch, MetadataLoader};
@@ -40,10 +41,10 @@ fn replay(end_offset: i64) -> Arc<MetadataImage> {
 fn canonical(record: &MetadataRecord) -> String {
     let mut record = record.clone();
     if let MetadataRecord::RegisterBroker(registration) = &mut record {
-        registration.features.sort_by(|a, b| a.name.cmp(&b.name));
+        registration.features.shared_sort_by(|a, b| a.name.cmp(&b.name));
     }
     if let MetadataRecord::RegisterController(registration) = &mut record {
-        registration.features.sort_by(|a, b| a.name.cmp(&b.name));
+        registration.features.shared_sort_by(|a, b| a.name.cmp(&b.name));
     }
     format!("{record:?}")
 }
@@ -87,8 +88,8 @@ fn our_snapshot_holds_the_records_of_kafkas() {
     let theirs = Snapshot::parse(&Bytes::from_static(SNAPSHOT)).expect("a whole snapshot");
     let mut theirs: Vec<String> =
         theirs.values.into_iter().map(|value| canonical(&MetadataRecord::from_value(value).expect("a record").0)).collect();
-    ours.sort();
-    theirs.sort();
+    ours.shared_sort();
+    theirs.shared_sort();
     assert_eq!(ours, theirs);
 }
 

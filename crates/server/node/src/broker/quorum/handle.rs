@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI16, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::description::QuorumDescription;
@@ -473,7 +474,7 @@ impl ControllerHandle {
 fn shared(quota: &Arc<Mutex<PartitionChangeQuota>>) -> PartitionChangeQuota {
     let quota = Arc::clone(quota);
     Box::new(move |partitions| {
-        let mut quota = quota.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut quota = quota.lock();
         (*quota)(partitions)
     })
 }

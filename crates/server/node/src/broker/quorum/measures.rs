@@ -2,9 +2,10 @@
 //! Readers never wait for the quorum's thread, whose disk may hang. Source: `KafkaRaftMetrics`.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Instant;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::histogram::{Histogram, Observations};
 use ottla_log::raft::engine::Engine;
 use ottla_log::raft::state::EpochState;
@@ -48,7 +49,7 @@ struct State {
 
 impl Measuring {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Notes the high watermark with which a leader has answered a fetch.

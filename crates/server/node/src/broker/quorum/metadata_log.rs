@@ -6,8 +6,9 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::RwLock;
 use bytes::Bytes;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -59,7 +60,7 @@ impl MetadataLogReader {
     /// Returns whole batches from the one that holds `offset` on, about `max_bytes`, at least one;
     /// empty at the end of the log.
     pub(super) fn read(&self, offset: i64, max_bytes: usize) -> Result<Bytes, RaftLogError> {
-        let _unreplaced = self.replacement.read().unwrap_or_else(PoisonError::into_inner);
+        let _unreplaced = self.replacement.read();
         self.log.read_verified(offset, max_bytes).map_err(failed)
     }
 
@@ -178,7 +179,7 @@ impl RaftLog for MetadataLog {
     }
 
     fn truncate_fully_and_start_at(&mut self, offset: i64) -> Result<(), RaftLogError> {
-        let _replacing = self.replacement.write().unwrap_or_else(PoisonError::into_inner);
+        let _replacing = self.replacement.write();
         self.log.truncate_fully_and_start_at(offset).map_err(failed)
     }
 

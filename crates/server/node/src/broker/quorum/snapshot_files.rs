@@ -5,8 +5,9 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use ottla_log::internal::damage;
 use ottla_wire::protocol::batch::Batches;
@@ -80,13 +81,9 @@ impl SnapshotFiles {
         read
     }
 
-    fn damaged(&self) -> MutexGuard<'_, Option<SnapshotId>> {
-        self.damaged.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns whether a snapshot's bytes are corrupt or unreadable. The feed then writes another.
     pub(super) fn is_damaged(&self, id: SnapshotId) -> bool {
-        if *self.damaged() == Some(id) {
+        if *self.damaged.lock() == Some(id) {
             return true;
         }
         let is_damaged = match self.read(id) {
@@ -97,7 +94,7 @@ impl SnapshotFiles {
             read => matches!(read, Err(SnapshotFileError::Malformed { .. })),
         };
         if is_damaged {
-            let mut damaged = self.damaged();
+            let mut damaged = self.damaged.lock();
             *damaged = Some(id).max(*damaged);
         }
         is_damaged
@@ -105,7 +102,7 @@ impl SnapshotFiles {
 
     /// Returns whether a snapshot that ends at `end_offset` is needed in place of a damaged one.
     pub(super) fn awaits_replacement(&self, end_offset: i64) -> bool {
-        self.damaged().is_some_and(|id| id.end_offset <= end_offset)
+        self.damaged.lock().is_some_and(|id| id.end_offset <= end_offset)
     }
 
     /// Returns the time of the last record that a snapshot covers, in milliseconds. Only the header
@@ -141,7 +138,7 @@ impl SnapshotFiles {
         let mut part = self.begin(id)?;
         part.append(content)?;
         part.finish()?;
-        self.damaged().take_if(|damaged| damaged.end_offset <= id.end_offset);
+        self.damaged.lock().take_if(|damaged| damaged.end_offset <= id.end_offset);
         Ok(())
     }
 

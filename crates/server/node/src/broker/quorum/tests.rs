@@ -1,8 +1,8 @@
 mod interrupted;
 
 use std::path::Path;
-use std::sync::Mutex;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::SystemClock;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::format::{FormatOptions, format_if_new};
@@ -29,7 +29,7 @@ impl Publisher for Recorder {
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let changed = delta.changed_topics().map(|(topic, _)| topic.name.clone()).collect();
-        self.published.lock().expect("not poisoned").push((image.provenance.offset, changed));
+        self.published.lock().push((image.provenance.offset, changed));
     }
 }
 
@@ -108,7 +108,7 @@ async fn an_answer_comes_after_its_publication() {
         assert!(node.cache.image().topics.topic(&name).is_some());
     }
     assert_eq!(node.create("topic-0", 1).await, ErrorCode::TopicAlreadyExists);
-    let published = node.recorder.published.lock().expect("not poisoned").clone();
+    let published = node.recorder.published.lock().clone();
     assert!(published.windows(2).all(|pair| pair[0].0 < pair[1].0), "images only move forward");
     assert_eq!(published.iter().flat_map(|(_, topics)| topics).count(), 20);
     node.handle.close().await;

@@ -18,8 +18,9 @@ pub(crate) mod connections;
 pub(crate) mod rate;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::Clock;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::MetadataImage;
@@ -66,10 +67,6 @@ pub(crate) struct Quotas {
     window_ms: i64,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Quotas {
     pub(crate) fn new(config: &BrokerConfig, clock: Arc<dyn Clock>) -> Quotas {
         let windows = |prefix: &str| Windows {
@@ -103,7 +100,7 @@ impl Quotas {
     }
 
     fn clients(&self, kind: QuotaKind) -> MutexGuard<'_, ClientQuotas> {
-        lock(&self.clients[kind as usize])
+        self.clients[kind as usize].lock()
     }
 
     fn record(&self, kind: QuotaKind, ctx: &RequestContext, amount: f64, at_most_ms: i64, now_ms: i64) -> u32 {
@@ -217,6 +214,6 @@ impl Publisher for Quotas {
         }
         self.any.store(any, Ordering::Relaxed);
         let (default, named) = connection_rates(&image.client_quotas, names::CONNECTION_CREATION_RATE);
-        lock(&self.connections).update_ip_rates(default, named);
+        self.connections.lock().update_ip_rates(default, named);
     }
 }

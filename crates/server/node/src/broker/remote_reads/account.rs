@@ -1,15 +1,15 @@
 //! Counts remote reads for the quota and the metrics, and reports their failures.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::lock;
 use super::tiers::Failure;
 use crate::broker::config::BrokerConfig;
 use crate::broker::net::complaints::Complaints;
@@ -69,11 +69,11 @@ impl Account {
     /// Returns how long the quota holds new reads back.
     pub(crate) fn throttle_ms(&self, config: &BrokerConfig) -> i64 {
         let limit = config.long("remote.log.manager.fetch.max.bytes.per.second") as f64;
-        lock(&self.state).rate.throttle_ms(self.windows, limit, self.clock.monotonic_ms() as i64)
+        self.state.lock().rate.throttle_ms(self.windows, limit, self.clock.monotonic_ms() as i64)
     }
 
     pub(super) fn fetched(&self, partition: &Partition, offset: i64, bytes: usize, time: Duration) {
-        let (name, mut state) = (partition.topic_partition(), lock(&self.state));
+        let (name, mut state) = (partition.topic_partition(), self.state.lock());
         state.rate.record(self.windows, bytes as f64, self.clock.monotonic_ms() as i64);
         let fetches = state.topics.entry(name.topic.clone()).or_default();
         fetches.requests += 1;
@@ -91,7 +91,7 @@ impl Account {
             (Failure::Store(cause), Some(offset)) => format!("offset {offset} cannot be read: {cause}"),
             (Failure::Store(cause), None) => format!("a search by time has failed: {cause}"),
         };
-        let (name, mut state, now_ms) = (partition.topic_partition(), lock(&self.state), self.clock.monotonic_ms());
+        let (name, mut state, now_ms) = (partition.topic_partition(), self.state.lock(), self.clock.monotonic_ms());
         let fetches = state.topics.entry(name.topic.clone()).or_default();
         fetches.requests += 1;
         fetches.errors += 1;
@@ -107,7 +107,7 @@ impl Account {
 
     /// Returns the counts of the topics that exist.
     pub(crate) fn topics(&self, image: &MetadataImage) -> BTreeMap<String, Fetches> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.topics.retain(|name, _| image.topics.topic(name).is_some());
         state.topics.clone()
     }
@@ -115,7 +115,7 @@ impl Account {
     /// Returns why a recent read of this partition has failed, unless its records have been read or
     /// deleted since.
     pub(crate) fn trouble(&self, name: &TopicPartition, log_start_offset: i64) -> Option<String> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let trouble = state.troubles.get(name).filter(|trouble| self.clock.monotonic_ms() < trouble.at_ms + REMEMBERED_MS)?;
         trouble.reason.clone().filter(|_| trouble.offset.is_none_or(|offset| offset >= log_start_offset))
     }

@@ -21,9 +21,10 @@ mod tiers;
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -106,10 +107,6 @@ pub(crate) struct RemoteReads {
     responses: Semaphore,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn duration(config: &BrokerConfig, name: &str) -> Duration {
     Duration::from_millis(config.long(name).clamp(0, i32::MAX.into()).unsigned_abs())
 }
@@ -130,7 +127,7 @@ impl RemoteReads {
 
     /// Returns the number of reads that have not ended.
     pub(crate) fn pending(&self) -> usize {
-        lock(&self.jobs).values().filter(|job| job.outcome.get().is_none()).count()
+        self.jobs.lock().values().filter(|job| job.outcome.get().is_none()).count()
     }
 
     pub(crate) fn used_bytes(&self) -> usize {
@@ -163,7 +160,7 @@ impl RemoteReads {
     /// Returns the job for a place, and whether it is new. Starts one only if `max_bytes` is above 0
     /// and the limits allow it.
     fn job(self: &Arc<Self>, partition: &Arc<Partition>, place: Place, max_bytes: usize) -> Option<(Arc<Job>, bool)> {
-        let mut jobs = lock(&self.jobs);
+        let mut jobs = self.jobs.lock();
         if let Some(job) = jobs.get(&place) {
             return Some((Arc::clone(job), false));
         }
@@ -202,12 +199,12 @@ impl RemoteReads {
         let is_kept = || may_stay && ended.elapsed() < KEPT_FOR && reads.upgrade().is_some_and(|reads| reads.has_room());
         while timeout(PAUSE, job.collected.notified()).await.is_err() && is_kept() {}
         if let Some(reads) = reads.upgrade() {
-            lock(&reads.jobs).remove(&job.place);
+            reads.jobs.lock().remove(&job.place);
         }
     }
 
     fn has_room(&self) -> bool {
-        self.used_bytes() < BUDGET_BYTES / 2 && lock(&self.jobs).len() < MAX_JOBS / 2
+        self.used_bytes() < BUDGET_BYTES / 2 && self.jobs.lock().len() < MAX_JOBS / 2
     }
 
     /// Reads in its turn and within the budget, and counts the result.
@@ -257,7 +254,7 @@ impl RemoteReads {
     fn follow_config(&self) {
         let config = self.config.current();
         let wanted = config.long("remote.log.reader.threads") + config.long("remote.log.reader.max.pending.tasks");
-        let (wanted, mut count) = (wanted.clamp(1, MAX_JOBS as i64) as usize, lock(&self.turn_count));
+        let (wanted, mut count) = (wanted.clamp(1, MAX_JOBS as i64) as usize, self.turn_count.lock());
         if wanted > *count {
             self.turns.add_permits(wanted - *count);
             *count = wanted;

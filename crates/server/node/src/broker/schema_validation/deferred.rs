@@ -4,7 +4,8 @@
 //! second batch of a new producer could overtake the first.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ottla_wire::internal::sync::Mutex;
 
 /// With more producers than this, a topic forgets them all.
 const MAX_PRODUCERS: usize = 10_000;
@@ -39,12 +40,12 @@ pub(super) struct Deferred(Mutex<HashMap<(i32, i64), Place>>);
 impl Deferred {
     /// Returns whether a batch would overtake one that was deferred.
     pub(super) fn is_early(&self, place: &Place) -> bool {
-        self.places().get(&place.producer()).is_some_and(|deferred| place.comes_after(deferred))
+        self.0.lock().get(&place.producer()).is_some_and(|deferred| place.comes_after(deferred))
     }
 
     /// Notes the outcome for a batch that was not early.
     pub(super) fn note(&self, place: Place, is_deferred: bool) {
-        let mut places = self.places();
+        let mut places = self.0.lock();
         if is_deferred {
             if places.len() == MAX_PRODUCERS {
                 places.clear();
@@ -56,10 +57,7 @@ impl Deferred {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.places().is_empty()
+        self.0.lock().is_empty()
     }
 
-    fn places(&self) -> MutexGuard<'_, HashMap<(i32, i64), Place>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }

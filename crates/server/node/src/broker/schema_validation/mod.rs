@@ -15,8 +15,10 @@ pub(crate) mod validator;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::sync::RwLock;
 use ottla_service::exposition::{Exposition, Labels};
 use tracing::{error, info, warn};
 use ottla_log::metadata::delta::MetadataDelta;
@@ -41,18 +43,14 @@ pub(crate) struct SchemaValidation {
 impl SchemaValidation {
     #[inline]
     pub(crate) fn of(&self, topic: &str) -> Option<Arc<ValidatedTopic>> {
-        if self.is_used.load(Ordering::Acquire) { self.topics().get(topic).cloned() } else { None }
-    }
-
-    fn topics(&self) -> RwLockReadGuard<'_, Topics> {
-        self.topics.read().unwrap_or_else(PoisonError::into_inner)
+        if self.is_used.load(Ordering::Acquire) { self.topics.read().get(topic).cloned() } else { None }
     }
 
     /// A topic whose rules stay the same keeps what it knows of ids, which the registry may be unable
     /// to tell it again.
     fn update(&self, image: &MetadataImage, topic: &str) {
         let rules = if is_exempt(topic) { Ok(Rules::default()) } else { Rules::of(&validation_backup::topic_configs(image, topic)) };
-        let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.write();
         if rules.as_ref().is_ok_and(Rules::is_empty) {
             // It stays until it is idle, or a batch could overtake one that is deferred.
             if let Some(known) = topics.remove(topic).filter(|_| image.topics.topic(topic).is_some()) {
@@ -72,15 +70,15 @@ impl SchemaValidation {
     }
 
     fn forget_idle_topics(&self) {
-        if self.topics().values().any(|topic| topic.is_off()) {
-            let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+        if self.topics.read().values().any(|topic| topic.is_off()) {
+            let mut topics = self.topics.write();
             topics.retain(|_, topic| !(topic.is_off() && topic.is_idle()));
             self.is_used.store(!topics.is_empty(), Ordering::Release);
         }
     }
 
     fn any_topic(&self) -> Option<String> {
-        self.topics().iter().find(|(_, topic)| !topic.is_off()).map(|(name, _)| name.clone())
+        self.topics.read().iter().find(|(_, topic)| !topic.is_off()).map(|(name, _)| name.clone())
     }
 
     /// Returns the topics whose backup lacks a config although a node has just registered or changed. A
@@ -92,7 +90,7 @@ impl SchemaValidation {
         }
         // A broker's first image can be older than the backups that a new controller makes.
         let is_lost = |name: &str| delta.image().topics.topic(name).is_some() && !validation_backup::is_backed_up(delta.next(), name);
-        self.topics().iter().filter(|(name, topic)| !topic.is_off() && is_lost(name)).map(|(name, _)| name.clone()).collect()
+        self.topics.read().iter().filter(|(name, topic)| !topic.is_off() && is_lost(name)).map(|(name, _)| name.clone()).collect()
     }
 
     /// Names the brokers among `is_news` that have registered without a registry.
@@ -108,7 +106,7 @@ impl SchemaValidation {
 
     /// Adds nothing unless a topic validates schemas.
     pub(crate) fn metrics(&self, out: &mut Exposition, image: &MetadataImage) {
-        let mut topics = self.topics().clone();
+        let mut topics = self.topics.read().clone();
         topics.retain(|_, topic| !topic.is_off());
         if topics.is_empty() {
             return;
@@ -157,7 +155,7 @@ impl Publisher for SchemaValidation {
         let was_used = self.any_topic().is_some();
         let configured = delta.changed_configs().iter().filter(|resource| resource.type_ == ConfigResourceType::Topic);
         let others = delta.deleted_topics().chain(validation_backup::changed_topics(delta)).map(|topic| &topic.name);
-        let changed: BTreeSet<&String> = configured.map(|resource| &resource.name).chain(others).collect();
+        let changed: BTreeSet<&String> = configured.map(|resource| &resource.name).chain(others).collect_set();
         for topic in changed {
             self.update(image, topic);
         }

@@ -5,6 +5,7 @@
 use std::collections::HashSet;
 use std::path::Path;
 
+use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use ottla_tiered_storage::is_abort_marker;
 use ottla_wire::common::file_slice::FileSlice;
@@ -67,7 +68,7 @@ pub(super) fn read(
 ) -> Result<Vec<PlacedBatch>, StorageError> {
     let mut pending: Vec<&AbortedTransaction> = aborted.unwrap_or_default().iter().collect();
     // The earliest transaction comes last, because it is taken from the end.
-    pending.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+    pending.shared_sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
     let mut aborted_producers = HashSet::new();
     let mut window = Window { records, dir, bytes: Bytes::new(), start: 0 };
     let mut batches = Vec::new();

@@ -35,9 +35,10 @@ mod share_partition;
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_service::exposition::Exposition;
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -151,7 +152,7 @@ struct Loaded {
 
 impl Loaded {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     fn is_abandoned(&self) -> bool {
@@ -228,10 +229,6 @@ impl SharePartitions {
         })
     }
 
-    fn loaded(&self) -> MutexGuard<'_, HashMap<SharePartitionKey, Arc<Loaded>>> {
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns a number that a group may set within the limits of the broker. `name` is the part
     /// that the names of these configs have in common.
     fn setting(&self, image: &MetadataImage, group_id: &str, name: &str) -> i64 {
@@ -289,7 +286,7 @@ impl SharePartitions {
     /// Returns the share partition, and begins to load it if it is not loaded.
     fn open(&self, group_id: &str, (topic_id, index): TopicIdPartition) -> Result<Arc<Loaded>, ErrorCode> {
         let key = SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition: index };
-        let mut loaded = self.loaded();
+        let mut loaded = self.loaded.lock();
         if let Some(loaded) = loaded.get(&key).filter(|it| !it.is_abandoned()) {
             return Ok(Arc::clone(loaded));
         }
@@ -320,13 +317,13 @@ impl SharePartitions {
 
     /// Returns the share partition if it is loaded.
     fn find(&self, group_id: &str, (topic_id, partition): TopicIdPartition) -> Option<Arc<Loaded>> {
-        self.loaded().get(&SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition }).map(Arc::clone)
+        self.loaded.lock().get(&SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition }).map(Arc::clone)
     }
 
     /// Drops a share partition. Its next use loads it again.
     fn drop_loaded(&self, it: &Arc<Loaded>, error: ShareError) {
         {
-            let mut loaded = self.loaded();
+            let mut loaded = self.loaded.lock();
             if loaded.get(&it.key).is_some_and(|current| Arc::ptr_eq(current, it)) {
                 loaded.remove(&it.key);
             }
@@ -335,7 +332,7 @@ impl SharePartitions {
     }
 
     fn drop_where(&self, gone: impl Fn(&Loaded) -> bool, error: ErrorCode) {
-        let gone: Vec<Arc<Loaded>> = self.loaded().values().filter(|it| gone(it)).map(Arc::clone).collect();
+        let gone: Vec<Arc<Loaded>> = self.loaded.lock().values().filter(|it| gone(it)).map(Arc::clone).collect();
         for it in gone {
             self.drop_loaded(&it, error.into());
         }
@@ -432,7 +429,7 @@ impl SharePartitions {
             !has_dead_records && !inner.is_writing
         };
         let idle: Vec<Arc<Loaded>> =
-            self.loaded().values().filter(|it| it.key.group_id == group_id && is_idle(it)).map(Arc::clone).collect();
+            self.loaded.lock().values().filter(|it| it.key.group_id == group_id && is_idle(it)).map(Arc::clone).collect();
         for it in idle {
             self.drop_loaded(&it, ErrorCode::NotLeaderOrFollower.into());
         }
@@ -440,7 +437,7 @@ impl SharePartitions {
 
     pub(crate) fn metrics(&self, out: &mut Exposition) {
         let mut waiting = BTreeMap::new();
-        for it in self.loaded().values() {
+        for it in self.loaded.lock().values() {
             if let count @ 1.. = it.lock().dead_record_count() {
                 *waiting.entry(it.key.group_id.clone()).or_insert(0) += count;
             }
@@ -621,7 +618,7 @@ impl Publisher for SharePartitions {
         self.dead_letter_groups.publish(delta, image);
         let broker_id = self.replicas.broker_id();
         let topics_changed = delta.deleted_topics().next().is_some() || delta.changed_topics().next().is_some();
-        if topics_changed && !self.loaded().is_empty() {
+        if topics_changed && !self.loaded.lock().is_empty() {
             let is_led = |it: &Loaded| {
                 let topic = image.topics.topic_by_id(it.key.topic_id);
                 topic.and_then(|topic| topic.partition(it.key.partition)).is_some_and(|partition| partition.leader == broker_id)

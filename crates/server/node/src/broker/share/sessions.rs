@@ -10,8 +10,9 @@
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -77,10 +78,6 @@ impl ShareSessions {
         ShareSessions { max_sessions, sessions: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<SessionKey, Session>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Evaluates the session fields of a ShareFetch.
     pub(crate) fn open(
         &self,
@@ -91,7 +88,7 @@ impl ShareSessions {
         forgotten: &[TopicIdPartition],
         has_acknowledgements: bool,
     ) -> Result<SessionContext, ErrorCode> {
-        let mut sessions = self.lock();
+        let mut sessions = self.sessions.lock();
         match epoch {
             FINAL_EPOCH => match sessions.contains_key(key) {
                 true => Ok(SessionContext::Final),
@@ -138,7 +135,7 @@ impl ShareSessions {
         if epoch == INITIAL_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        let mut sessions = self.lock();
+        let mut sessions = self.sessions.lock();
         let session = sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch == FINAL_EPOCH {
             return Ok(());
@@ -155,7 +152,7 @@ impl ShareSessions {
     /// had records come after the others in the next request. Returns an error if another request
     /// has changed the session's epoch in the meantime.
     pub(crate) fn select(&self, key: &SessionKey, epoch: i32, answers: &[(TopicIdPartition, bool, bool)]) -> Result<Vec<bool>, ErrorCode> {
-        let mut sessions = self.lock();
+        let mut sessions = self.sessions.lock();
         let session = sessions.get_mut(key).filter(|session| session.epoch == epoch).ok_or(ErrorCode::InvalidShareSessionEpoch)?;
         let places: HashMap<TopicIdPartition, usize> =
             session.partitions.iter().enumerate().map(|(at, cached)| (cached.partition, at)).collect();
@@ -173,28 +170,28 @@ impl ShareSessions {
             }
         }
         // The sort is stable, so each of the two parts keeps its order.
-        session.partitions.sort_by_key(|cached| had_records.contains(&cached.partition));
+        session.partitions.shared_sort_by_key(|cached| had_records.contains(&cached.partition));
         Ok(selected)
     }
 
     /// Ends a session. Returns its partitions, or `None` if the session does not exist.
     pub(crate) fn remove(&self, key: &SessionKey) -> Option<Vec<TopicIdPartition>> {
-        let session = self.lock().remove(key)?;
+        let session = self.sessions.lock().remove(key)?;
         Some(session.partitions.into_iter().map(|cached| cached.partition).collect())
     }
 
     /// Returns the sessions that began on a connection.
     pub(crate) fn of_connection(&self, connection: SocketAddr) -> Vec<SessionKey> {
-        self.lock().iter().filter(|(_, session)| session.connection == connection).map(|(key, _)| key.clone()).collect()
+        self.sessions.lock().iter().filter(|(_, session)| session.connection == connection).map(|(key, _)| key.clone()).collect()
     }
 
     /// Returns whether any member of the group has a session.
     pub(crate) fn has_group(&self, group_id: &str) -> bool {
-        self.lock().keys().any(|key| key.group_id == group_id)
+        self.sessions.lock().keys().any(|key| key.group_id == group_id)
     }
 
     pub(crate) fn clear(&self) {
-        self.lock().clear();
+        self.sessions.lock().clear();
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use ottla_wire::common::uuid::Uuid;
 
 use super::status::QUIET_FAILURES;
-use super::{AT_ONCE, Key, Tiering, locked, text};
+use super::{AT_ONCE, Key, Tiering, text};
 
 /// The leader of `__remote_log_owner` does the work. The others step in this many intervals later,
 /// because that leader may be Apache Kafka.
@@ -83,7 +83,7 @@ async fn round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i
 async fn update_notes(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Key>)>) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
     let mut noted = tiering.deleted_topics().await?;
     // A deletion that was just seen replaces its note, which may be from before a restore.
-    let mut doubtful = locked(&tiering.tier.news.deleted_topics).clone();
+    let mut doubtful = tiering.tier.news.deleted_topics.lock().clone();
     doubtful.extend(listed.iter().filter(|(id, _)| !noted.contains_key(*id)).map(|(id, (name, _))| (*id, name.clone())));
     doubtful.extend(noted.iter().filter(|(id, _)| exists(tiering, **id)).map(|(id, topic)| (*id, topic.name.clone())));
     if !doubtful.is_empty() {
@@ -98,7 +98,7 @@ async fn update_notes(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Ke
         } else if noted.remove(&topic_id).is_some() {
             tiering.note_deleted(topic_id, None).await?;
         }
-        locked(&tiering.tier.news.deleted_topics).remove(&topic_id);
+        tiering.tier.news.deleted_topics.lock().remove(&topic_id);
     }
     Ok(noted)
 }
@@ -108,7 +108,7 @@ fn exists(tiering: &Tiering, topic_id: Uuid) -> bool {
 }
 
 async fn delete(tiering: &Tiering, topic_id: Uuid, name: &str, partitions: &[Key]) -> Result<(), String> {
-    let is_gone = || !exists(tiering, topic_id) && !locked(&tiering.tier.news.deleted_topics).contains_key(&topic_id);
+    let is_gone = || !exists(tiering, topic_id) && !tiering.tier.news.deleted_topics.lock().contains_key(&topic_id);
     for &key in partitions {
         loop {
             let oldest: Vec<SegmentMetadata> = tiering.tier.lists.with(key, |list| list.segments().take(AT_ONCE).collect())?;

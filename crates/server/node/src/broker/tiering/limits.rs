@@ -1,11 +1,11 @@
 //! Limits how much of tiering's work runs at a time, and the rate of uploads (KIP-956).
 
-use std::sync::Mutex;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::{locked, text};
+use super::text;
 use crate::broker::config::BrokerConfig;
 use crate::broker::quota::rate::{TokenBucket, Windows};
 use crate::broker::tasks::spawn_blocking;
@@ -48,7 +48,7 @@ impl Limits {
             count: usize::try_from(config.long("remote.log.manager.copy.quota.window.num")).unwrap_or(1),
             size_ms: config.long("remote.log.manager.copy.quota.window.size.seconds") * 1000,
         };
-        let (mut uploaded, now_ms) = (locked(&self.uploaded), monotonic_ms.cast_signed());
+        let (mut uploaded, now_ms) = (self.uploaded.lock(), monotonic_ms.cast_signed());
         let throttle_ms = uploaded.throttle_ms(windows, limit, now_ms);
         if throttle_ms > 0 {
             return Err(throttle_ms.unsigned_abs());
@@ -74,12 +74,12 @@ impl Pool {
     pub(super) async fn turn(&self, wanted_size: u64) -> SemaphorePermit<'_> {
         loop {
             {
-                let mut size = locked(&self.size);
+                let mut size = self.size.lock();
                 self.turns.add_permits(wanted_size.saturating_sub(*size) as usize);
                 *size = wanted_size.max(*size);
             }
             let turn = self.turns.acquire().await.expect("nothing closes the semaphore");
-            let mut size = locked(&self.size);
+            let mut size = self.size.lock();
             if *size <= wanted_size {
                 return turn;
             }

@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use ottla_tiered_storage::SegmentMetadata;
 use ottla_tiered_storage::list::SegmentList;
@@ -25,7 +26,7 @@ use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 use super::own_topics::{Cursor, Fetched, OwnTopics};
 use super::status::QUIET_FAILURES;
-use super::{Key, Tiering, locked};
+use super::{Key, Tiering};
 use crate::broker::tasks::boxed;
 
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
@@ -87,7 +88,7 @@ impl Lists {
     /// Shows a partition's list to `look`, unless it is not loaded.
     pub(super) fn with<T>(&self, key: Key, look: impl FnOnce(&SegmentList) -> T) -> Result<T, String> {
         let shard = self.shard(key).ok_or_else(not_ready)?;
-        let lists = locked(&shard.lists);
+        let lists = shard.lists.lock();
         if !shard.progress().is_ready() {
             return Err(not_ready());
         }
@@ -115,7 +116,7 @@ impl Lists {
         let shards = self.shards.borrow().clone();
         let ready: Vec<_> = shards.iter().filter(|shard| shard.progress().is_ready()).collect();
         for shard in &ready {
-            locked(&shard.lists).iter().filter(|(_, list)| !list.is_empty()).for_each(|(key, list)| visit(*key, list));
+            shard.lists.lock().iter().filter(|(_, list)| !list.is_empty()).for_each(|(key, list)| visit(*key, list));
         }
         !shards.is_empty() && ready.len() == shards.len()
     }
@@ -135,13 +136,13 @@ impl Lists {
     pub(super) fn forget(&self, topic_id: Uuid) {
         let shards = self.shards.borrow().clone();
         for shard in shards {
-            locked(&shard.lists).retain(|key, list| key.0 != topic_id || !list.is_empty());
+            shard.lists.lock().retain(|key, list| key.0 != topic_id || !list.is_empty());
         }
     }
 
     pub(super) fn problem(&self) -> Option<String> {
-        let of_creation = locked(&self.creation_problem).clone();
-        of_creation.or_else(|| self.shards.borrow().iter().find_map(|shard| locked(&shard.problem).clone()))
+        let of_creation = self.creation_problem.lock().clone();
+        of_creation.or_else(|| self.shards.borrow().iter().find_map(|shard| shard.problem.lock().clone()))
     }
 }
 
@@ -156,14 +157,14 @@ impl Shard {
     }
 
     fn begin_again(&self, tiering: &Tiering, start_offset: i64) {
-        let mut lists = locked(&self.lists);
+        let mut lists = self.lists.lock();
         self.progress.send_replace(Progress { cursor: Cursor::at(self.progress().cursor.partition, start_offset), ready_at: None });
         tiering.tier.news.wake(lists.iter().map(|(key, list)| TopicPartition::new(list.topic(), key.1)));
         lists.clear();
     }
 
     fn apply(&self, tiering: &Tiering, shard_count: usize, bytes: &Bytes, high_watermark: i64) -> Result<(), String> {
-        let (mut lists, before) = (locked(&self.lists), self.progress());
+        let (mut lists, before) = (self.lists.lock(), self.progress());
         if bytes.is_empty() && before.is_ready() {
             return Ok(());
         }
@@ -251,7 +252,7 @@ pub(super) async fn follow(tiering: Arc<Tiering>) {
         }
         let mut by_leader: BTreeMap<i32, Vec<Arc<Shard>>> = BTreeMap::new();
         if let Some(topic) = &topic {
-            *locked(&lists.creation_problem) = None;
+            *lists.creation_problem.lock() = None;
             topic.partitions.values().zip(shards).for_each(|(partition, shard)| by_leader.entry(partition.leader).or_default().push(shard));
             for shards in by_leader.into_values() {
                 readers.spawn(boxed(read(Arc::clone(&tiering), Arc::clone(topic), shards)));
@@ -278,7 +279,7 @@ async fn create(tiering: &Tiering) {
         let created = tiering.metadata_topic.create(METADATA_TOPIC, settings.partitions, settings, &configs).await;
         if let Some(problem) = created.err().filter(|_| failures >= QUIET_FAILURES) {
             tiering.warnings.tell("tiered storage cannot begin", &problem);
-            *locked(&lists.creation_problem) = Some(problem);
+            *lists.creation_problem.lock() = Some(problem);
         }
         sleep(tiering.pause_after(failures.min(4))).await;
     }
@@ -291,7 +292,7 @@ async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Sha
         let problem = read_once(&tiering, &topics, &topic, &shards, waits).await.err();
         failures = if problem.is_some() { (failures + 1).min(QUIET_FETCHES) } else { 0 };
         let problem = problem.filter(|_| failures == QUIET_FETCHES);
-        shards.iter().for_each(|shard| locked(&shard.problem).clone_from(&problem));
+        shards.iter().for_each(|shard| shard.problem.lock().clone_from(&problem));
         if let Some(problem) = problem {
             tiering.warnings.tell("the list of remote segments cannot be read", &problem);
         }

@@ -2,8 +2,8 @@
 //! from the segment would read up to their markers again.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::uuid::Uuid;
 use ottla_log::storage::log::Log;
 
@@ -24,13 +24,13 @@ pub(crate) struct MarkerSearches(Mutex<VecDeque<(Uuid, MarkerSearch)>>);
 impl MarkerSearches {
     /// Returns the search after a segment as far as it has come in this log, or a new one at `from`.
     pub(crate) fn resume(&self, segment_id: Uuid, log: &Log, from: i64) -> MarkerSearch {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().find(|it| it.0 == segment_id).map(|it| it.1.clone());
+        let known = self.0.lock().iter().find(|it| it.0 == segment_id).map(|it| it.1.clone());
         let known = known.filter(|it| it.next_offset <= log.high_watermark() && log.epoch_of(it.next_offset - 1) == it.epoch);
         known.unwrap_or(MarkerSearch { next_offset: from, epoch: None, aborts: BTreeMap::new() })
     }
 
     pub(crate) fn keep(&self, segment_id: Uuid, search: &MarkerSearch) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|it| it.0 != segment_id);
         all.truncate(SEGMENTS_KEPT - 1);
         all.push_front((segment_id, search.clone()));

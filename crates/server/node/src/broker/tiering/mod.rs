@@ -17,9 +17,10 @@ mod status;
 mod tier;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::internal::tier::History;
 use ottla_tiered_storage::list::{SegmentList, Span, View};
 use ottla_tiered_storage::records::{Event, SegmentState};
@@ -135,7 +136,7 @@ impl Tiering {
     }
 
     pub(crate) fn status(&self) -> Status {
-        let partitions = locked(&self.tiered).values().map(|(replica, _)| replica.status()).collect();
+        let partitions = self.tiered.lock().values().map(|(replica, _)| replica.status()).collect();
         let problem = self.ownership.problem(self.interval()).or_else(|| self.tier.lists.problem());
         Status { problem, partitions, topics: self.tier.counters() }
     }
@@ -156,7 +157,7 @@ impl Tiering {
                 names.extend(self.replicas.partitions().iter().map(|partition| partition.topic_partition().clone()));
             }
             if Instant::now() >= next_round {
-                locked(&self.tiered).values().for_each(|(replica, _)| replica.wake_if_changed());
+                self.tiered.lock().values().for_each(|(replica, _)| replica.wake_if_changed());
                 names.append(&mut late);
                 next_round = Instant::now() + self.interval();
             }
@@ -177,7 +178,7 @@ impl Tiering {
         let has_segments = |partition: &Partition| self.tier.lists.with(key_of(partition), is_clean) == Ok(false);
         let wanted =
             hosted.filter(|partition| is_tiered(&image, &name.topic) || self.replicas.is_draining(name) || has_segments(partition));
-        let mut tiered = locked(&self.tiered);
+        let mut tiered = self.tiered.lock();
         match (tiered.get(name), wanted) {
             (Some((replica, task)), Some(partition)) if Arc::ptr_eq(&replica.partition, &partition) && !task.is_finished() => {
                 replica.wake()
@@ -300,10 +301,6 @@ fn view<'a>(list: &'a SegmentList, history: &'a History) -> View<'a> {
 /// It takes fresh entropy, because the clone of a running machine has the same generators.
 fn new_id() -> Uuid {
     Uuid::random(&mut Random::from_entropy())
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn text(error: impl ToString) -> String {

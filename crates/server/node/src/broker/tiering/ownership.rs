@@ -6,9 +6,10 @@ mod takeover;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use ottla_object_storage::Condition;
 use ottla_tiered_storage::backup::Store;
@@ -22,7 +23,7 @@ use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 use self::takeover::TAKEOVER;
 use super::own_topics::{Cursor, Fetched, OwnTopics};
-use super::{Tiering, locked, new_id, text};
+use super::{Tiering, new_id, text};
 
 const TOPIC_CONFIGS: [(&str, &str); 3] = [("cleanup.policy", "compact"), ("retention.ms", "-1"), ("segment.bytes", "1048576")];
 /// A first claim reads the marker three times, and other brokers may write in between.
@@ -64,7 +65,7 @@ impl Ownership {
 
     /// Work that has failed is tried again within the `interval`, so an older failure holds nothing up.
     pub(super) fn problem(&self, interval: Duration) -> Option<String> {
-        locked(&self.problem).clone().filter(|(_, at)| at.elapsed() < 2 * interval + Duration::from_secs(60)).map(|(problem, _)| problem)
+        self.problem.lock().clone().filter(|(_, at)| at.elapsed() < 2 * interval + Duration::from_secs(60)).map(|(problem, _)| problem)
     }
 
     async fn read_notes(&self, state: &mut State) -> Result<(), String> {
@@ -152,7 +153,7 @@ impl Tiering {
         let number = ownership.checks.fetch_add(1, Ordering::AcqRel);
         let result = Box::pin(self.check_marker(&mut state, claims)).await;
         let has_failed = matches!(state.results[usize::from(claims)].replace((number, result.clone())), Some((_, Err(_))));
-        *locked(&ownership.problem) = result.clone().err().filter(|_| has_failed).map(|problem| (problem, Instant::now()));
+        *ownership.problem.lock() = result.clone().err().filter(|_| has_failed).map(|problem| (problem, Instant::now()));
         result
     }
 

@@ -10,9 +10,10 @@ mod log_start;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::internal::tier::{History, LocalSegment};
 use ottla_tiered_storage::SegmentMetadata;
 use ottla_tiered_storage::list::View;
@@ -22,7 +23,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_log::storage::log::Log;
 
 use super::status::{PartitionStatus, QUIET_FAILURES};
-use super::{Tiering, key_of, locked, text, view};
+use super::{Tiering, key_of, text, view};
 use crate::replication::partition::Partition;
 use crate::replication::tier::is_tiered;
 use crate::replication::waiters::Waiter;
@@ -58,7 +59,7 @@ impl Replica {
     }
 
     pub(super) fn status(&self) -> PartitionStatus {
-        locked(&self.status).clone()
+        self.status.lock().clone()
     }
 }
 
@@ -157,7 +158,7 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
             (memory.failures, memory.unannounced, memory.missing) = (BTreeMap::new(), None, Vec::new());
             (memory.has_learned_start, memory.stored_start, memory.awaits_list_since_ms) = (false, 0, None);
             let status = PartitionStatus::new(partition.topic_partition().clone());
-            *locked(&replica.status) = PartitionStatus { is_leader: role.leader_epoch.is_some(), ..status };
+            *replica.status.lock() = PartitionStatus { is_leader: role.leader_epoch.is_some(), ..status };
         }
         (memory.due_ms, memory.awaited_offset) = (None, None);
         replica.seen.store(partition.wake_ups(), Ordering::Relaxed);
@@ -243,7 +244,7 @@ impl Round<'_> {
         (self.history, self.local) = (self.log.history(), Vec::new());
         let found = self.trusted(|view| (view.highest_remote_offset(), view.list.totals()));
         self.log.set_highest_remote_offset(&self.history, found.as_ref().ok().map(|(offset, _)| *offset));
-        let mut status = locked(&self.replica.status);
+        let mut status = self.replica.status.lock();
         status.is_ready = found.is_ok();
         (self.highest_remote_offset, (status.remote_segments, status.remote_bytes)) = found?;
         Ok(())
@@ -327,6 +328,6 @@ impl Round<'_> {
         }
         let lasting = self.memory.failures.iter().find(|(_, failure)| failure.count > QUIET_FAILURES);
         let problem = lasting.map(|(step, failure)| format!("{}: {}", step.effect_of_failure(), failure.cause));
-        locked(&self.replica.status).problem = problem.or_else(|| self.hanging_transaction());
+        self.replica.status.lock().problem = problem.or_else(|| self.hanging_transaction());
     }
 }

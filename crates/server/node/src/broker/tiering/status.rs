@@ -1,13 +1,12 @@
 //! What tiering tells operators: figures for metrics and `ottla health`, and warnings in the log.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::locked;
 
 /// Fewer failures in a row are usual when a leader changes.
 pub(super) const QUIET_FAILURES: u32 = 3;
@@ -74,7 +73,7 @@ pub(super) struct Warnings(Mutex<BTreeMap<String, Instant>>);
 
 impl Warnings {
     pub(super) fn tell(&self, effect: &str, cause: &str) {
-        let mut told = locked(&self.0);
+        let mut told = self.0.lock();
         told.retain(|_, at| at.elapsed() < REMINDER);
         if told.len() < MAX_CAUSES && !told.contains_key(cause) {
             told.insert(cause.to_owned(), Instant::now());

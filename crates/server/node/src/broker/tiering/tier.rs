@@ -2,8 +2,9 @@
 //! logs, and serves followers that continue from the store. It does not know the replicas, which own it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::internal::tier::RemoteEnd;
 use ottla_tiered_storage::list::View;
 use ottla_tiered_storage::{IndexType, RemoteError, SegmentMetadata};
@@ -18,7 +19,7 @@ use ottla_log::metadata::publisher::Publisher;
 use super::lists::Lists;
 use super::marker_searches::MarkerSearches;
 use super::status::TopicCounters;
-use super::{Tiering, key_of, locked, text};
+use super::{Tiering, key_of, text};
 use crate::broker::config::tiering::TieringConfig;
 use crate::replication::partition::Partition;
 use crate::replication::tier::{Confirmation, RemoteTier, SegmentEnd, is_tiered, may_be_switched_off};
@@ -45,18 +46,18 @@ pub(super) struct News {
 
 impl News {
     pub(super) fn wake(&self, names: impl IntoIterator<Item = TopicPartition>) {
-        locked(&self.partitions).0.extend(names);
+        self.partitions.lock().0.extend(names);
         self.arrived.notify_one();
     }
 
     pub(super) fn wake_all(&self) {
-        locked(&self.partitions).1 = true;
+        self.partitions.lock().1 = true;
         self.arrived.notify_one();
         self.topics_changed.notify_one();
     }
 
     pub(super) fn take(&self) -> (BTreeSet<TopicPartition>, bool) {
-        std::mem::take(&mut *locked(&self.partitions))
+        std::mem::take(&mut *self.partitions.lock())
     }
 
     pub(super) async fn arrived(&self) {
@@ -77,15 +78,15 @@ impl Tier {
     }
 
     pub(super) fn count(&self, topic: &str, count: impl FnOnce(&mut TopicCounters)) {
-        count(locked(&self.counters).entry(topic.to_owned()).or_default());
+        count(self.counters.lock().entry(topic.to_owned()).or_default());
     }
 
     pub(super) fn counters(&self) -> BTreeMap<String, TopicCounters> {
-        locked(&self.counters).clone()
+        self.counters.lock().clone()
     }
 
     pub(super) fn forget_counters(&self, image: &MetadataImage) {
-        locked(&self.counters).retain(|topic, _| image.topics.topic(topic).is_some());
+        self.counters.lock().retain(|topic, _| image.topics.topic(topic).is_some());
     }
 
     pub(super) async fn download_end(&self, segment: &SegmentMetadata) -> Result<RemoteEnd, RemoteError> {
@@ -143,7 +144,7 @@ impl Publisher for Tier {
         for topic in delta.deleted_topics() {
             wake(topic);
             if is_tiered(delta.image(), &topic.name) || may_be_switched_off(delta.image(), &topic.name) {
-                locked(&self.news.deleted_topics).insert(topic.id, topic.name.clone());
+                self.news.deleted_topics.lock().insert(topic.id, topic.name.clone());
             }
             self.news.topics_changed.notify_one();
         }

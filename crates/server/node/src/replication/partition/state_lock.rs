@@ -7,9 +7,10 @@
 //! overlap would keep it out for ever.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError, TryLockResult};
+use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_log::internal::{Stall, is_any_stalled};
 use ottla_log::storage::dir_health::DirHealth;
 
@@ -27,7 +28,7 @@ impl<T> StateLock<T> {
     }
 
     pub(super) fn disk(&self) -> MutexGuard<'_, Option<Arc<DirHealth>>> {
-        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
+        self.disk.lock()
     }
 
     #[inline]
@@ -46,7 +47,7 @@ impl<T> StateLock<T> {
     #[inline]
     pub(super) fn read(&self) -> RwLockReadGuard<'_, T> {
         if self.waiting_writers.load(Ordering::Relaxed) == 0
-            && let Ok(guard) = self.current().try_read()
+            && let Some(guard) = self.current().try_read()
         {
             return guard;
         }
@@ -56,7 +57,7 @@ impl<T> StateLock<T> {
     #[cold]
     fn read_contended(&self) -> RwLockReadGuard<'_, T> {
         let may_try = || self.waiting_writers.load(Ordering::Relaxed) == 0 || self.stall() != Stall::None;
-        retry(|| if may_try() { taken(self.current().try_read()) } else { None })
+        retry(|| if may_try() { self.current().try_read() } else { None })
     }
 
     pub(super) fn write(&self) -> RwLockWriteGuard<'_, T> {
@@ -67,20 +68,12 @@ impl<T> StateLock<T> {
     }
 
     pub(super) fn try_write(&self) -> Option<RwLockWriteGuard<'_, T>> {
-        taken(self.current().try_write())
+        self.current().try_write()
     }
 
     /// Leaves the present state to those who hold it. Returns false if that was done before.
     pub(super) fn replace(&self, state: T) -> bool {
         self.replacement.set(Box::new(RwLock::new(state))).is_ok()
-    }
-}
-
-fn taken<G>(attempt: TryLockResult<G>) -> Option<G> {
-    match attempt {
-        Ok(guard) => Some(guard),
-        Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
-        Err(TryLockError::WouldBlock) => None,
     }
 }
 

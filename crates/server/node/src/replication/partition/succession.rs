@@ -7,9 +7,10 @@
 //! Invariant: a connection waits 50 ms in a second, however many partitions and requests it has
 //! sent to the wrong broker.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use tokio::time::timeout;
 
 use super::Partition;
@@ -36,7 +37,7 @@ struct Period {
 
 impl LeaderPatience {
     fn period(&self, now_ms: u64) -> MutexGuard<'_, Period> {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut period = self.0.lock();
         if now_ms >= period.end_ms {
             *period = Period { end_ms: now_ms + RENEWAL_MS, left_ms: PATIENCE_MS };
         }

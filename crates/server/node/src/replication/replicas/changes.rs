@@ -7,8 +7,9 @@
 //! Invariant: two changes of one partition overlap only if the first is stuck in a failed directory.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_log::internal::is_any_stalled;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
@@ -49,7 +50,7 @@ impl Replicas {
     }
 
     fn arrears(&self) -> MutexGuard<'_, Arrears> {
-        self.arrears.lock().unwrap_or_else(PoisonError::into_inner)
+        self.arrears.lock()
     }
 
     /// Returns whether a partition may not know yet what the published image says of it.
@@ -63,7 +64,7 @@ impl Replicas {
         if self.host.behind().is_empty() {
             return;
         }
-        let Ok(_changing) = self.changing.try_lock() else { return };
+        let Some(_changing) = self.changing.try_lock() else { return };
         let (image, mut due) = (self.image(), self.host.behind().clone());
         due.retain(|name| !self.must_wait(name, &image));
         self.arrears().due.clone_from(&due);
@@ -143,7 +144,7 @@ struct Round {
 
 impl Round {
     fn config(&self, replicas: &Replicas, partition: &Partition) -> Arc<LogConfig> {
-        let mut configs = self.configs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut configs = self.configs.lock();
         let new = || (replicas.log_configs)(&self.image, &partition.topic_partition().topic);
         Arc::clone(configs.entry(partition.topic_id()).or_insert_with(new))
     }

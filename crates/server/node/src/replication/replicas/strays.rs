@@ -11,9 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -109,7 +110,7 @@ type Listing = (usize, Vec<(PathBuf, u64)>);
 
 impl Strays {
     fn replaced(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Replaced>> {
-        self.replaced.lock().unwrap_or_else(PoisonError::into_inner)
+        self.replaced.lock()
     }
 }
 
@@ -208,14 +209,14 @@ impl Replicas {
         let size = |stray: &Path| fs::list(stray).into_iter().flatten().filter_map(|file| fs::size(&file).ok()?).sum();
         let (additions, listings) = (self.strays.additions.load(Ordering::SeqCst), &self.strays.listings);
         let known =
-            listings.lock().unwrap_or_else(PoisonError::into_inner).get(log_dir).filter(|it| it.0 == additions).map(|it| it.1.clone());
+            listings.lock().get(log_dir).filter(|it| it.0 == additions).map(|it| it.1.clone());
         let mut strays = known.unwrap_or_else(|| {
             fs::list_dirs(log_dir).into_iter().flatten().filter(|path| is_stray(path)).map(|path| (path.clone(), size(&path))).collect()
         });
         strays.retain(|(path, _)| fs::exists(path));
         let stays = |path: &Path| !deletes || self.strays.replaced().get(path).is_none_or(|it| it.vain_tries >= NOTEWORTHY_TRIES);
         let bytes = strays.iter().filter(|(path, _)| stays(path)).map(|(_, size)| size).sum();
-        listings.lock().unwrap_or_else(PoisonError::into_inner).insert(log_dir.to_owned(), (additions, strays));
+        listings.lock().insert(log_dir.to_owned(), (additions, strays));
         bytes
     }
 

@@ -6,7 +6,9 @@
 //! The lock is a leaf.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use ottla_wire::internal::sync::Mutex;
 
 use super::Waiter;
 
@@ -67,7 +69,7 @@ impl News {
     }
 
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inbox.lock()
     }
 }
 

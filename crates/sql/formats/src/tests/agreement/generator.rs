@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_wire::internal::SharedSort;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
@@ -191,7 +192,7 @@ impl Generator {
             Type::Array(items) => Datum::List(self.several(0..=3, |it| it.datum(items))),
             Type::Map(keys, values) => {
                 let mut entries = self.several(0..=3, |it| (it.datum(keys), it.datum(values)));
-                entries.sort_by_key(|(key, _)| format!("{key:?}"));
+                entries.shared_sort_by_key(|(key, _)| format!("{key:?}"));
                 entries.dedup_by(|one, other| one.0 == other.0);
                 Datum::Map(entries)
             }

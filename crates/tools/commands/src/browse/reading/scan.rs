@@ -11,8 +11,8 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use ottla_wire::internal::Collect;
 use ottla_client::internal::{Peek, Peeked};
+use ottla_wire::internal::{SharedSort, Collect};
 
 use super::row::Row;
 use super::source::{FETCH_BYTES, Offsets, Ranges, Source};
@@ -128,7 +128,7 @@ impl Scan {
     /// Sends one fetch for partitions that have no rows, with those first that others wait for.
     pub(super) async fn read(&mut self, source: &mut Source) -> Result<(), String> {
         let mut hungry: Vec<&mut Lane> = self.lanes.iter_mut().filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty()).collect();
-        hungry.sort_unstable_by_key(|lane| Reverse(lane.frontier));
+        hungry.shared_sort_by_key(|lane| Reverse(lane.frontier));
         let (mut wanted, mut asked) = (Vec::new(), 0);
         for lane in &hungry {
             let offset = match (self.direction, &lane.chunk) {

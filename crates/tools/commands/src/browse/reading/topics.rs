@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_client::{ClientError, TopicPartition};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataRequest;
+use ottla_wire::internal::{SharedSort, Collect};
 
 use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
 use crate::rate_meter::Meter;
@@ -96,7 +96,7 @@ async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, Listed>), C
         names.push(name.clone());
         listing.insert(name, Listed { leaders, under_replicated });
     }
-    names.sort();
+    names.shared_sort();
     let (internal, mut names): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| is_internal(name));
     names.extend(internal);
     Ok((names, listing))

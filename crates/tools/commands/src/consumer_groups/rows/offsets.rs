@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 
+use ottla_wire::internal::SharedSort;
 use serde::Serialize;
 use serde_json::Value;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -74,7 +75,7 @@ impl GroupOffsets<'_> {
 pub(crate) fn partitions(group: &GroupStatus, kafkas_order: bool) -> Vec<&(TopicPartition, PartitionStatus)> {
     let mut partitions: Vec<_> = group.partitions.iter().collect();
     if kafkas_order {
-        partitions.sort_by_key(|(_, it)| (Reverse(group.member_of(it).map(|member| member.assignment.len())), it.member));
+        partitions.shared_sort_by_key(|(_, it)| (Reverse(group.member_of(it).map(|member| member.assignment.len())), it.member));
     }
     partitions
 }

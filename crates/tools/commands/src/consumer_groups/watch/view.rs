@@ -4,9 +4,9 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
 use serde::Serialize;
 use ottla_cli::output::{Cut, MISSING, Table, TableCell, Tone, cut, number, or_missing, paint, text};
+use ottla_wire::internal::{SharedSort, Collect};
 
 use crate::consumer_groups::rows::{self, GroupOffsets};
 use crate::group_status::{GroupStatus, Rates, Status, duration_text};
@@ -95,7 +95,7 @@ impl View {
         let single = self.groups.len() == 1;
         let mut shown: Vec<&GroupStatus> =
             self.groups.iter().filter(|group| single || group.status() != Status::CaughtUp || group.deleted() > 0).collect();
-        shown.sort_by_cached_key(|group| (Reverse(group.lag().total), &group.name));
+        shown.shared_sort_by_cached_key(|group| (Reverse(group.lag().total), &group.name));
         if !shown.is_empty() {
             lines.extend(self.totals(&shown).render(width, color).lines().map(str::to_owned));
         }
@@ -107,7 +107,7 @@ impl View {
         for group in shown {
             let mut partitions = rows::partitions(group, self.kafkas_order);
             partitions.retain(|(_, it)| single || group.lag_in(&it.position) != Some(0));
-            partitions.sort_by_key(|(_, it)| Reverse(group.lag_in(&it.position)));
+            partitions.shared_sort_by_key(|(_, it)| Reverse(group.lag_in(&it.position)));
             lines.push(String::new());
             lines.extend(rows::offsets_table(group, &partitions, width, color).lines().map(str::to_owned));
         }

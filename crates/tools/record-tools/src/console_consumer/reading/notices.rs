@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use ottla_wire::internal::Collect;
 use tokio::time::timeout;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::internal::observe_fetches;
@@ -101,7 +102,7 @@ impl Reading<'_> {
 
     /// Reports the positions that were out of range since the last call.
     pub(super) async fn report_resets(&mut self, session: &mut Session) {
-        let positions: BTreeMap<_, _> = self.notices.out_of_range.iter().flat_map(mpsc::Receiver::try_iter).collect();
+        let positions: BTreeMap<_, _> = self.notices.out_of_range.iter().flat_map(mpsc::Receiver::try_iter).collect_map();
         if positions.is_empty() {
             return;
         }

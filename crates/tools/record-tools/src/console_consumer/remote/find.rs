@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::internal::Collect;
 use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
 use ottla_wire::common::uuid::Uuid;
 use ottla_cli::exit::Failure;
@@ -55,7 +56,7 @@ fn require_one_id(of_topic: &[ListedSegment]) -> Result<(), Failure> {
 
 fn choose_partitions(session: &mut Session, choice: &Choice, of_topic: &[ListedSegment]) -> Vec<ListedSegment> {
     const NAMED: usize = 10;
-    let present: BTreeSet<i32> = of_topic.iter().filter(|segment| segment.is_whole).map(|segment| segment.partition).collect();
+    let present: BTreeSet<i32> = of_topic.iter().filter(|segment| segment.is_whole).map(|segment| segment.partition).collect_set();
     // The bucket does not say how many partitions a topic has, so a key can be in any.
     let wanted = match choice {
         Choice::Listed(ranges) => ranges.clone(),

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::io::Read;
 
+use ottla_wire::internal::SharedSort;
 use anyhow::bail;
 use csv::{ByteRecord, Reader, ReaderBuilder};
 
@@ -60,7 +61,7 @@ pub(super) fn detect(stream: &mut Stream, settings: Settings, key_field: Option<
         settings.header_line.is_none() && filled_cells(row) == 1 && row.iter().all(|cell| Some(cell) != key_field.map(str::as_bytes))
     };
     let mut layouts: Vec<_> = candidates.iter().filter_map(|separator| score(sample, *separator, &may_be_title)).collect();
-    layouts.sort_by_key(|(score, _)| Reverse(*score));
+    layouts.shared_sort_by_key(|(score, _)| Reverse(*score));
     match layouts[..] {
         [(best, one), (second, other), ..] if best.0 == second.0 => {
             let [one, other] = [one, other].map(|layout| layout.separator.escape_ascii());

@@ -4,6 +4,8 @@
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
+use crate::common::sort::SharedSort;
+
 /// The letters whose case is ignored.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Case {
@@ -58,7 +60,7 @@ fn letters_to(last: char) -> Vec<Letter> {
     let has_case = |character: &char| character.is_lowercase() || lower(*character) != *character;
     let letter = |itself| Letter { itself, upper: upper(itself), folded: lower(upper(itself)) };
     let mut letters: Vec<Letter> = ('A'..=last).filter(has_case).map(letter).collect();
-    letters.sort_by_key(|letter| letter.folded);
+    letters.shared_sort_by_key(|letter| letter.folded);
     letters
 }
 

@@ -3,7 +3,9 @@
 
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse};
+use ottla_wire::protocol::messages::{
+    ConsumerProtocolAssignment, HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse,
+};
 
 use super::*;
 use crate::group::config::MigrationPolicy;

@@ -12,7 +12,9 @@ use bytes::Bytes;
 use ottla_wire::protocol::codec::{Message, Writer};
 use ottla_wire::protocol::messages::consumer_group_heartbeat_request::TopicPartitions as RequestTopicPartitions;
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse};
+use ottla_wire::protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse,
+};
 
 use super::*;
 use crate::group::modern::TopicPartitions;

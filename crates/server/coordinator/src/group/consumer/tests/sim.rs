@@ -7,7 +7,9 @@ use ottla_wire::common::histories;
 use ottla_wire::common::random::Random;
 use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla_wire::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
-use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, HeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest};
+use ottla_wire::protocol::messages::{
+    ConsumerProtocolAssignment, HeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
+};
 
 use super::invariants::{epochs_are_in_order, every_member_has_a_session, one_owner_per_partition, what_follows_from_members_does};
 use super::*;
@@ -531,11 +533,12 @@ impl Sim {
             }
         }
         let encode = |(member_id, topics): (&str, BTreeMap<&str, Vec<i32>>)| {
-            let topic = |(topic, partitions): (&str, Vec<i32>)| ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition {
-                topic: topic.to_owned(),
-                partitions,
-                ..Default::default()
-            };
+            let topic =
+                |(topic, partitions): (&str, Vec<i32>)| ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition {
+                    topic: topic.to_owned(),
+                    partitions,
+                    ..Default::default()
+                };
             let assignment =
                 ConsumerProtocolAssignment { assigned_partitions: topics.into_iter().map(topic).collect(), ..Default::default() };
             SyncGroupRequestAssignment {

@@ -16,8 +16,8 @@ pub use range::RangeAssignor;
 pub use simple::SimpleAssignor;
 pub use uniform::UniformAssignor;
 
-use ottla_wire::common::uuid::Uuid;
 use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::common::uuid::Uuid;
 
 use super::{SubscriptionType, TopicPartitions};
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
 
 use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, TopicPartitions};
 
@@ -54,7 +55,7 @@ impl PartitionAssignor for RangeAssignor {
         // Static members come first, sorted by instance, so that a restart with another member id
         // changes nothing.
         let mut members: Vec<_> = group.members.iter().collect();
-        members.sort_by_key(|(id, member)| (member.instance_id.is_none(), member.instance_id.as_ref().unwrap_or(id)));
+        members.shared_sort_by_key(|(id, member)| (member.instance_id.is_none(), member.instance_id.as_ref().unwrap_or(id)));
         let mut assignment = BTreeMap::new();
         for (id, member) in members {
             let mut partitions = TopicPartitions::new();

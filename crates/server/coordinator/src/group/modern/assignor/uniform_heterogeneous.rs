@@ -9,8 +9,8 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::{GroupSpec, PartitionAssignorError, TopicPartitions};
 
@@ -56,7 +56,7 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPart
         }
     }
     let mut topics: Vec<Topic> = topics.into_values().collect();
-    topics.sort_by(by_need);
+    topics.shared_sort_by(by_need);
     for topic in &mut topics {
         place_unassigned(topic, &mut loads);
     }

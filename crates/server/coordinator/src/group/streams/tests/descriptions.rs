@@ -1,7 +1,9 @@
 //! Tests of the descriptions of topologies.
 
 use ottla_wire::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest as Update;
-use ottla_wire::protocol::messages::streams_group_topology_description_update_request::{TopologyDescriptionNode, TopologyDescriptionSubtopology};
+use ottla_wire::protocol::messages::streams_group_topology_description_update_request::{
+    TopologyDescriptionNode, TopologyDescriptionSubtopology,
+};
 
 use super::*;
 

@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::messages::streams_group_heartbeat_request::{Endpoint, KeyValue, Subtopology, TaskIds, TaskOffset, TopicInfo, Topology};
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::{
+    Endpoint, KeyValue, Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
+};
 use ottla_wire::protocol::messages::streams_group_heartbeat_response as heartbeat_response;
 use ottla_wire::protocol::messages::{OffsetCommitRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 

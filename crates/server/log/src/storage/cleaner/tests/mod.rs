@@ -6,6 +6,7 @@ mod swap;
 
 use std::collections::BTreeMap;
 
+use ottla_wire::internal::SharedSort;
 use ottla_wire::common::clock::ManualClock;
 use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord, ControlRecordType, Record, TimestampType};
 use ottla_wire::protocol::compression::Compression;
@@ -128,7 +129,7 @@ pub(in crate::storage) fn committed(log: &Log, max_bytes: usize) -> Content {
         let read = log.read(offset, max_bytes, true, FetchIsolation::TransactionCommitted).expect("read");
         let bytes = bytes_of(&read.records);
         let mut aborted = read.aborted_transactions.expect("asked for");
-        aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
+        aborted.shared_sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
         let mut producers = std::collections::BTreeSet::new();
         let before = offset;
         for batch in Batches::new(&bytes).map_while(Result::ok) {

@@ -23,7 +23,7 @@ impl Syncer for Asked {
     }
 
     fn flush_within(&self, delay_ms: u64) {
-        self.delays_ms.lock().expect("no panic").push(delay_ms);
+        self.delays_ms.lock().push(delay_ms);
     }
 }
 
@@ -155,7 +155,7 @@ fn a_sync_fails_if_another_thread_was_told_of_a_lost_write() {
 fn new_settings_apply_to_the_records_that_are_there() {
     let fixture = Fixture::new(LogConfig::default());
     let (log, asked) = with_syncer(fixture.open());
-    let so_far = || (asked.syncs.load(Ordering::Relaxed), asked.delays_ms.lock().expect("no panic").clone());
+    let so_far = || (asked.syncs.load(Ordering::Relaxed), asked.delays_ms.lock().clone());
     assert_eq!((append(&log), so_far()), (1, (0, vec![])));
     log.update_config(Arc::new(LogConfig { flush_ms: 50, ..LogConfig::default() }));
     assert_eq!((append(&log), so_far()), (2, (0, vec![50, 50])));

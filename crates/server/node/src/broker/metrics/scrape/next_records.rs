@@ -10,13 +10,13 @@ use std::time::Duration;
 use ottla_client::admin::IsolationLevel;
 use ottla_client::internal::BoxFuture;
 use ottla_client::internal::lag::{Fetcher, Fetches, PartitionFetches, Position, Scanner, fetch_request, join_until};
-use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::messages::fetch_request::FetchPartition;
 use ottla_wire::protocol::messages::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
 use ottla_wire::protocol::records::Records;
 use ottla_log::storage::log::FetchIsolation;
+use ottla_wire::internal::{SharedSort, Collect};
 
 use crate::broker::context::Broker;
 use crate::broker::inter_broker::Leader;
@@ -38,7 +38,7 @@ pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartiti
     // Each reader's largest lag comes first, in case the limits do not suffice for all.
     let (mut largest, mut others) = (Vec::new(), Vec::new());
     for positions in readers {
-        positions.sort_by_key(|(_, position)| std::cmp::Reverse(position.unread()));
+        positions.shared_sort_by_key(|(_, position)| std::cmp::Reverse(position.unread()));
         for (rank, (partition, position)) in positions.iter_mut().enumerate() {
             position.set_log(position.log, cache.positions.get(&(partition.clone(), position.committed)));
             if rank == 0 { &mut largest } else { &mut others }.push((&*partition, position));

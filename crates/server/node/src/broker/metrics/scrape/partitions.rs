@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use ottla_wire::internal::SharedSort;
 use ottla_service::exposition::{Distribution, Exposition, Labels};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
@@ -70,7 +71,7 @@ fn labels(topic: &str, partition: i32) -> Labels {
 fn replicas(broker: &Broker, per_partition: bool) -> Vec<Replica> {
     let mut partitions = broker.replicas.partitions();
     if per_partition {
-        partitions.sort_by(|a, b| a.topic_partition().cmp(b.topic_partition()));
+        partitions.shared_sort_by(|a, b| a.topic_partition().cmp(b.topic_partition()));
     }
     let replica = |partition: &Arc<crate::replication::partition::Partition>| {
         let TopicPartition { topic, partition: index } = partition.topic_partition();

@@ -166,7 +166,7 @@ impl Publisher for Hanging {
     }
 
     fn publish(&self, _: &MetadataDelta, _: &Arc<MetadataImage>) {
-        let _ = self.0.lock().expect("not poisoned").recv();
+        let _ = self.0.lock().recv();
     }
 }
 

@@ -4,6 +4,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use ottla_log::internal::Source;
 use tokio::runtime::Handle;
@@ -37,7 +38,7 @@ impl<'a> Peer<'a> {
         let others = registration.replicas.iter().filter(|&&id| id != broker.node_id());
         let mut peers: Vec<Peer<'a>> =
             others.map(|&id| Peer { broker, partition, id, log_start_offset: Cell::new(-1), last_answer: Cell::new(None) }).collect();
-        peers.sort_by_key(|peer| !peer.is_in_sync());
+        peers.shared_sort_by_key(|peer| !peer.is_in_sync());
         peers
     }
 

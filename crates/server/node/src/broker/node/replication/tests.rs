@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Brokers 1, 2 and so on, each with a directory of its own.
 struct Cluster {
     servers: Vec<Server>,
-    image: std::sync::Mutex<Arc<MetadataImage>>,
+    image: ottla_wire::internal::sync::Mutex<Arc<MetadataImage>>,
     _dirs: Vec<tempfile::TempDir>,
 }
 
@@ -55,7 +55,7 @@ impl Cluster {
             servers.push(server);
             dirs.push(dir);
         }
-        let cluster = Arc::new(Cluster { servers, image: std::sync::Mutex::default(), _dirs: dirs });
+        let cluster = Arc::new(Cluster { servers, image: ottla_wire::internal::sync::Mutex::default(), _dirs: dirs });
         let mut records: Vec<MetadataRecord> = cluster.servers.iter().map(registration).collect();
         records.push(TopicRecord { name: "t".to_owned(), topic_id: TOPIC, ..Default::default() }.into());
         let (replicas, directories) = (replicas.to_vec(), vec![Uuid::ZERO; replicas.len()]);
@@ -74,7 +74,7 @@ impl Cluster {
 
     /// Commits records and publishes them to all brokers.
     fn publish(&self, records: &[MetadataRecord]) {
-        let mut current = self.image.lock().expect("no panic");
+        let mut current = self.image.lock();
         let mut delta = MetadataDelta::new(Arc::clone(&current));
         records.iter().for_each(|record| delta.replay(record).expect("a valid record"));
         *current = Arc::new(delta.apply(Provenance::default()));
@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     fn registration(&self) -> Arc<ottla_log::metadata::image::PartitionRegistration> {
-        Arc::clone(self.image.lock().expect("no panic").topics.partition("t", 0).expect("the partition"))
+        Arc::clone(self.image.lock().topics.partition("t", 0).expect("the partition"))
     }
 
     fn partition(&self, broker: i32) -> Arc<Partition> {

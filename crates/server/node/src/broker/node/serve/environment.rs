@@ -5,6 +5,7 @@
 //! The names are those of the images `apache/kafka` and `confluentinc/cp-kafka` (`KAFKA_LOG_DIRS`
 //! means `log.dirs`) and `bitnami/kafka` (`KAFKA_CFG_LOG_DIRS`).
 
+use ottla_wire::internal::SharedSort;
 use ottla_log::metadata::config::container::IN_CONTAINER;
 use ottla_log::metadata::config::variables;
 
@@ -22,7 +23,7 @@ pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String>
             _ => property(&name).map(|property| (name, Some(property))),
         })
         .collect();
-    unread.sort();
+    unread.shared_sort();
     let names: Vec<&str> = unread.iter().map(|(name, _)| name.as_str()).collect();
     let instead = match unread.iter().find_map(|(_, property)| property.as_ref()) {
         Some(property) => format!("--override {property}=VALUE or --config FILE"),

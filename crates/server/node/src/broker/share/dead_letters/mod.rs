@@ -15,8 +15,9 @@ pub(crate) mod writer;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use ottla_wire::internal::sync::Mutex;
 use ottla_service::exposition::{Exposition, Labels};
 use tokio::sync::Semaphore;
 use ottla_log::metadata::delta::MetadataDelta;
@@ -53,7 +54,7 @@ pub(super) struct Groups(Mutex<BTreeMap<String, Arc<Group>>>);
 
 impl Groups {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Group>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn of(&self, group_id: &str) -> Arc<Group> {

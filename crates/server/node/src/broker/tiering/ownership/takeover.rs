@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 
+use ottla_wire::internal::SharedSort;
 use ottla_tiered_storage::backup::{Store, logs};
 use ottla_tiered_storage::list::SegmentList;
 use ottla_tiered_storage::marker::{self, Found, Notes};
@@ -46,7 +47,7 @@ impl Tiering {
         segments.retain(|listed| listed.is_whole);
         if has_lost_notes {
             // The list may be lost too. Each empty leader reads its own manifests, so the last ones will do.
-            segments.sort_by_key(|listed| (listed.topic_id, listed.partition, Reverse(listed.start_offset)));
+            segments.shared_sort_by_key(|listed| (listed.topic_id, listed.partition, Reverse(listed.start_offset)));
             segments.dedup_by_key(|listed| (listed.topic_id, listed.partition));
         }
         for listed in segments {

@@ -9,7 +9,7 @@ use ottla_tiered_storage::{AbortedTxn, RemoteError, SegmentData, SegmentMetadata
 use ottla_wire::common::file_slice::FileSlice;
 
 use super::{Round, SEARCHES};
-use crate::broker::tiering::{locked, new_id, text};
+use crate::broker::tiering::{new_id, text};
 
 const CUSTOM_METADATA_MAX_BYTES: &str = "remote.log.metadata.custom.metadata.max.bytes";
 
@@ -44,7 +44,7 @@ impl Round<'_> {
         let now_ms = self.tiering.clock.now_ms();
         let delay_ms = closed().next().and_then(|_| delay_ms(&config, pending, now_ms));
         {
-            let mut status = locked(&self.replica.status);
+            let mut status = self.replica.status.lock();
             (status.copy_lag_segments, status.copy_lag_bytes) = (closed().count() as u64, closed().map(|it| it.size_bytes).sum());
             status.copy_due_since_ms = status.copy_due_since_ms.or(Some(now_ms)).filter(|_| delay_ms == Some(0));
         }
@@ -61,7 +61,7 @@ impl Round<'_> {
     pub(super) fn hanging_transaction(&mut self) -> Option<String> {
         let offset = self.history.last_stable_offset;
         self.memory.awaited_offset.filter(|_| offset < self.history.high_watermark)?;
-        let waited_ms = self.tiering.clock.now_ms().abs_diff(locked(&self.replica.status).copy_due_since_ms?);
+        let waited_ms = self.tiering.clock.now_ms().abs_diff(self.replica.status.lock().copy_due_since_ms?);
         let left_ms = self.tiering.setting("transaction.max.timeout.ms").saturating_sub(waited_ms);
         let is_hanging = self.is_due(self.now_ms() + left_ms);
         is_hanging.then(|| format!("uploads wait for the transaction at offset {offset}; look for it with kafka-transactions find-hanging"))
@@ -99,7 +99,7 @@ impl Round<'_> {
         }
         tracing::info!("{}: uploaded the offsets {start_offset} to {end_offset} as {id}", self.replica.partition.topic_partition());
         self.tiering.tier.count(&segment.topic, |counters| counters.copy_bytes += segment.size_bytes);
-        locked(&self.replica.status).copy_due_since_ms = None;
+        self.replica.status.lock().copy_due_since_ms = None;
         self.again_in(0);
         Ok(())
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_wire::internal::SharedSort;
 use ottla_tiered_storage::SegmentMetadata;
 use ottla_tiered_storage::backup::plan::is_restored;
 use ottla_tiered_storage::list::{Garbage, Retention};
@@ -11,7 +12,7 @@ use ottla_tiered_storage::records::SegmentState;
 use ottla_wire::common::uuid::Uuid;
 
 use super::{Round, SEARCHES, Step};
-use crate::broker::tiering::{AT_ONCE, locked, text};
+use crate::broker::tiering::{AT_ONCE, text};
 
 impl Round<'_> {
     pub(super) async fn expire(&mut self) -> Result<(), String> {
@@ -77,7 +78,7 @@ impl Round<'_> {
         }
         let mut segments: Vec<SegmentMetadata> =
             self.view(|view| ids.iter().take(AT_ONCE).filter_map(|id| view.list.segment(*id)).collect())?;
-        segments.sort_by_key(|segment| (segment.end_offset, segment.id));
+        segments.shared_sort_by_key(|segment| (segment.end_offset, segment.id));
         segments.dedup_by_key(|segment| segment.id);
         if segments.is_empty() {
             return Ok(());
@@ -114,7 +115,7 @@ impl Round<'_> {
         // Without its old epochs the log cannot tell its own segments from those of another history.
         let Some(leader_epoch) = self.role.leader_epoch.filter(|_| self.history.is_complete()) else { return Ok(Vec::new()) };
         let garbage = self.trusted(|view| view.garbage(leader_epoch, self.role.is_tiered))?;
-        let mut status = locked(&self.replica.status);
+        let mut status = self.replica.status.lock();
         (status.delete_lag_segments, status.delete_lag_bytes) = (garbage.len() as u64, garbage.iter().map(|it| it.size_bytes).sum());
         Ok(garbage)
     }
