@@ -155,14 +155,20 @@ pub use ottla_coordinator as coordinator;
 #[doc(hidden)]
 pub use ottla_log::{metadata, raft, storage};
 #[doc(hidden)]
-pub use ottla_node::{controller, replication};
+pub use {ottla_controller as controller, ottla_replication as replication};
 
 /// A broker inside a program or a test.
 pub mod broker {
-    #[doc(hidden)]
-    pub use ottla_node::broker::*;
     #[doc(inline)]
-    pub use ottla_node::broker::{TemporaryBroker, config, server};
+    pub use ottla_control_plane::config;
+    #[doc(hidden)]
+    pub use ottla_control_plane::quorum;
+    #[doc(inline)]
+    pub use ottla_node::{TemporaryBroker, server};
+    #[doc(hidden)]
+    pub use ottla_node::{container, dispatch, serve};
+    #[doc(hidden)]
+    pub use ottla_server_common::request_context;
 }
 
 /// The settings of TLS and SASL, and secrets that are never printed.

@@ -10,4 +10,4 @@
 //! The type is the same as `ottla::broker::TemporaryBroker`, and keeps working in later releases.
 
 #[doc(inline)]
-pub use ottla_node::broker::TemporaryBroker;
+pub use ottla_node::TemporaryBroker;

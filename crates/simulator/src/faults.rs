@@ -3,8 +3,8 @@
 //! No fault here is aimed at one bug. Most bugs need two events that meet in one place, so a round
 //! has a victim and a partition, on which most of its events fall.
 
-use ottla_wire::internal::SharedSort;
 use anyhow::Result;
+use ottla_wire::internal::SharedSort;
 
 use crate::ambush::{Ambush, Work};
 use crate::chance::pick;

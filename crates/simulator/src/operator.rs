@@ -1,9 +1,9 @@
 //! What an operator does with ottla's tools. Changes of the running cluster are not waited for, so
 //! that faults can meet them; they may fail.
 
-use ottla_wire::internal::SharedSort;
 use anyhow::{Context, Result, bail};
 use ottla_log::metadata::image::ConfigResource;
+use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::chance::{pick, within};

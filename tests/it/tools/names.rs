@@ -129,7 +129,8 @@ fn tools_write_only_to_the_streams_of_their_session() {
         "src/screen.rs",
     ];
     let mut folders = Vec::from(
-        ["crates/tools/cli/src", "crates/tools/record-tools/src", "crates/tools/commands/src"].map(|folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)),
+        ["crates/tools/admin-tools/src", "crates/tools/cli/src", "crates/tools/record-tools/src", "crates/tools/commands/src"]
+            .map(|folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)),
     );
     while let Some(folder) = folders.pop() {
         for path in std::fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("readable").path()) {

@@ -17,7 +17,7 @@ async fn a_class_of_today_or_of_an_earlier_release_runs_its_tool() {
 
 #[tokio::test]
 async fn every_tool_has_a_class() {
-    let source = include_str!("../../../crates/tools/commands/src/run_class.rs");
+    let source = include_str!("../../../crates/tools/admin-tools/src/run_class.rs");
     let classes = regex::Regex::new(r#""((?:org|kafka)\.[\w.]+\.\w+|kafka\.Kafka)""#).expect("a pattern");
     let mut helps = String::new();
     for class in classes.captures_iter(source) {

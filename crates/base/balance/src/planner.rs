@@ -195,7 +195,9 @@ pub fn plan(cluster: &Cluster, scope: &Scope) -> Plan {
     }
 
     let mut moves: Vec<(usize, Move)> = (0..layout.parts.len()).filter_map(|at| Some((at, change(&layout, at, elects)?))).collect();
-    moves.shared_sort_by_key(|(at, it)| if it.reason.is_healing() { (None, cluster.partitions[*at].isr.len()) } else { (Some(it.reason), 0) });
+    moves.shared_sort_by_key(
+        |(at, it)| if it.reason.is_healing() { (None, cluster.partitions[*at].isr.len()) } else { (Some(it.reason), 0) },
+    );
     let mut evened = BTreeSet::new();
     for part in moves.iter().map(|(at, _)| &layout.parts[*at]) {
         evened.extend(part.reordered_for);

@@ -6,8 +6,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, MutexGuard};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::internal::sync::Mutex;
 
 use crate::asn1::{self, Value};
 use crate::binary::counted32;

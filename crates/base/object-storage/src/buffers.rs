@@ -8,9 +8,8 @@ use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use std::time::{Duration, Instant};
 
-use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
-
+use ottla_wire::internal::sync::Mutex;
 
 /// Capacities are multiples of this, so that buffers of nearly the same size can replace each other.
 const STEP_BYTES: usize = 64 << 10;

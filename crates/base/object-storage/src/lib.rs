@@ -24,7 +24,6 @@ mod settings;
 mod store;
 mod upload;
 
-
 pub use crate::bucket::Bucket;
 pub use crate::buffers::Buffer;
 pub use crate::cloud::aws_login::AwsLogin;

@@ -6,10 +6,10 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
-use ottla_wire::internal::sync::Mutex;
 use async_trait::async_trait;
 use bytes::Bytes;
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::sync::Mutex;
 
 use crate::bucket::Bucket;
 use crate::error::{Error, ErrorKind, Result, conflict, not_found, too_large, unavailable};

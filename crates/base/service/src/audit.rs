@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use ottla_wire::internal::sync::Mutex;
 use tracing::{info, warn};
 
-
 const REFUSALS_AT_ONCE: u32 = 1000;
 const TIME_FOR_A_REFUSAL: Duration = Duration::from_millis(100);
 /// The most characters of a client's own text in a line.

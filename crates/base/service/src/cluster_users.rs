@@ -9,8 +9,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_wire::internal::SharedSort;
-use ottla_wire::internal::sync::Mutex;
 use ottla_client::admin::AclBindingFilter;
 use ottla_client::conn::AuthenticationError;
 use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode};
@@ -19,10 +17,11 @@ use ottla_security::principal::Principal;
 use ottla_security::secret::Secret;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::acls::AclOperation;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
-
 
 const CLIENT_ID: &str = "ottla-logins";
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];

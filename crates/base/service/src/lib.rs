@@ -34,6 +34,3 @@ pub mod streamed;
 pub mod throttle;
 pub mod variables;
 pub mod websocket;
-
-
-

@@ -16,6 +16,7 @@ use std::io::{IsTerminal, Write};
 use std::sync::{MutexGuard, OnceLock};
 
 use ottla_wire::internal::sync::Mutex;
+use ottla_wire::internal::{Collect, SharedSort};
 use tokio::sync::watch;
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;
@@ -24,10 +25,9 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
-use ottla_wire::internal::{Collect, SharedSort};
 
 pub use self::warnings::warnings_of;
-use ottla_wire::common::loggers::{Line, checked_filter, logger_name, module_path};
+use ottla_wire::common::loggers::{Line, checked_filter, levels_by_module_path, logger_name};
 
 /// The logger that contains all others.
 pub const ROOT: &str = "root";
@@ -168,7 +168,7 @@ impl State {
     }
 
     fn filter(&self) -> Targets {
-        let levels = self.levels.iter().map(|(name, level)| (module_path(name).into_owned(), level_filter(level)));
+        let levels = levels_by_module_path(self.levels.iter().map(|(name, level)| (name.as_str(), level_filter(level))));
         Targets::new().with_default(level_filter(&self.root)).with_targets(levels)
     }
 }
@@ -208,7 +208,7 @@ pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result
         state.root = root.to_owned();
         state.levels = targets.iter().map(|(name, level)| (name.to_owned(), level_name(level).to_owned())).collect();
     }
-    let paths = targets.iter().map(|(name, level)| (module_path(name).into_owned(), level));
+    let paths = levels_by_module_path(targets.iter());
     let by_path = Targets::new().with_default(targets.default_level().unwrap_or(LevelFilter::OFF)).with_targets(paths);
     let (filter, handle) = reload::Layer::new(by_path);
     let _ = loggers().filter.set(handle);

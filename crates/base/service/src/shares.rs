@@ -11,7 +11,6 @@ use std::sync::{Arc, Weak};
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-
 /// Who holds a share: a user wherever the requests come from, or without a login an address.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Holder {

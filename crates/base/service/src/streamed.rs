@@ -5,11 +5,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::{Request, Response};
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::mpsc;
 
 /// How many pieces wait for a slow client before their sender must wait too.

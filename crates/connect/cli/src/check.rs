@@ -3,7 +3,6 @@
 //! Invariant: it sends only `GET`, because a validation would make the cluster connect to the
 //! connector's system.
 
-use ottla_wire::internal::SharedSort;
 use hyper::Method;
 use ottla_cli::args::listed;
 use ottla_cli::exit::{Exit, Failure};
@@ -11,6 +10,7 @@ use ottla_cli::output::{self, Cut, Format, TableCell, Tone, print_json};
 use ottla_cli::session::Session;
 use ottla_connect_api::Properties;
 use ottla_connect_rest::{Fit, encoded};
+use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::client::{Client, items, path_of, text};

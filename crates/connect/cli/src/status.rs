@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use ottla_wire::internal::SharedSort;
 use ottla_cli::args::{Options, listed};
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{self, Cut, Format, MISSING, Table, TableCell, Tone, or_missing, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::time::local_text;
 use ottla_wire::common::inert;
+use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::client::{Client, items, path_of, text};

@@ -1,43 +1,44 @@
-//! The worker of Kafka Connect.
+//! Runs the connectors and tasks that a herder gives it.
 //!
-//! `server` starts one: `rest` takes requests, `herder` decides what runs where and keeps that in
-//! `storage`, and `worker` runs the connectors and tasks, which it makes from `plugins` and their
-//! `config`. `flows` starts several workers for MirrorMaker. `java` has Apache's workers, which run
-//! the connectors of jars, and `checker` says which connectors need them.
-//!
-//! Invariant: it talks to no foreign system. Connectors come from the caller.
-//! Invariant: no response shows a secret, unless the worker's properties ask for that.
-//!
-//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//! `runtime` starts and stops them, and each has a `supervisor`, which restarts it after a failure.
+//! `connector`, `source` and `sink` are their loops. `offsets` keeps the positions of sources,
+//! `ledger` what they have changed or missed, and `progress` how far they have come.
+//! `admission`, `seats` and `threads` keep one connector from harming the worker or the others.
 
-mod checker;
-mod config;
-mod flows;
-mod herder;
-mod java;
-mod plugins;
-mod rest;
-mod server;
-mod storage;
-mod worker;
-mod worker_topics;
+mod aborts;
+mod admission;
+mod beginnings;
+mod connector;
+mod control;
+mod counts;
+mod dead_letters;
+mod errors;
+mod in_flight;
+mod ledger;
+mod log_ends;
+mod offsets;
+mod pace;
+mod progress;
+mod refusals;
+mod reporter;
+mod resets;
+mod restarts;
+mod run;
+mod runtime;
+mod seats;
+mod sink;
+mod sink_member;
+mod source;
+mod source_writer;
+mod stages;
+mod status;
+mod supervisor;
+mod threads;
+mod topics;
 
-pub use checker::check_configs;
-#[doc(hidden)]
-pub use config::samples_of_original_keys;
-pub use config::{drop_reporting_classes, is_source_key, renamed_keys};
-pub use flows::{FlowSettings, Flows};
-#[doc(hidden)]
-pub use herder::fuzz;
-pub use rest::is_rest_key;
-pub use server::{Server, Settings};
-pub use storage::InternalTopic;
-pub use worker_topics::WorkerTopics;
-
-/// Reads any bytes as a file of offsets, as a connector's file, and as a value in its config.
-#[doc(hidden)]
-pub fn fuzz_worker(bytes: &[u8]) {
-    worker::fuzz(bytes);
-    let _ = ottla_connect_rest::bodies::NewConnector::of_file(bytes);
-    config::fuzz(&String::from_utf8_lossy(bytes));
-}
+pub use self::counts::{Count, Counts};
+pub use self::offsets::{OffsetChanges, fuzz};
+pub use self::progress::Standing;
+pub use self::run::SourceGate;
+pub use self::runtime::Worker;
+pub use self::status::{Report, RunState, StatusListener, TaskId};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_wire::common::uuid::Uuid;
 pub use crate::metadata::config::lookup::broker_definition;
 use crate::metadata::config::{ConfigError, rules};
 use crate::metadata::delta::MetadataDelta;
@@ -18,6 +17,7 @@ use crate::storage::log_dirs;
 pub use crate::storage::log_dirs::rebuild::Rebuild;
 pub use crate::storage::log_dirs::scrub::Scrub;
 pub use crate::workers::{Task, Workers, unless_stalled, watched};
+use ottla_wire::common::uuid::Uuid;
 
 /// Damaged bytes: how they are told, and what a broker reports of them.
 pub mod damage {
@@ -39,11 +39,11 @@ pub mod tier {
 
 /// The parts of a leader's validation that a further check of a client's records shares.
 pub mod validation {
-    use ottla_wire::protocol::batch::{BatchView, DecompressionLimits};
     use crate::storage::config::LogConfig;
     use crate::storage::errors::{AppendError, RecordError};
     use crate::storage::inflate::{Content, Inflaters};
     use crate::storage::validator;
+    use ottla_wire::protocol::batch::{BatchView, DecompressionLimits};
 
     /// The most invalid records that a response names.
     pub const MAX_RECORD_ERRORS: usize = validator::MAX_RECORD_ERRORS;

@@ -10,4 +10,3 @@ pub mod metadata;
 pub mod raft;
 pub mod storage;
 mod workers;
-

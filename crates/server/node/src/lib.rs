@@ -1,14 +1,30 @@
-//! Everything that makes a node of a Kafka cluster: [`broker`] serves requests, [`controller`] decides about
-//! the metadata, [`coordinator`] keeps groups and transactions, and [`replication`] the partitions.
+//! Assembles a Kafka broker or controller from the other crates in `crates/server`.
 //!
-//! A crate of its own so that an edit in a tool does not compile it. Programs use it as
-//! `ottla::broker` and so on.
+//! [`serve`] is the command line, and [`server`] starts and stops a node. [`dispatch`] has the table
+//! of served APIs, and `handlers` the administrative ones. The background tasks are here too:
+//! balancing, backups, log repair and the metrics endpoint. Programs use this crate as `ottla::broker`.
+//!
+//! Invariant: only [`server`] creates the parts of a node.
 
-pub mod broker;
-pub mod controller;
-pub mod replication;
+mod alter_configs;
+mod backup;
+mod balancing;
+mod controller_registration;
+mod death_watch;
+mod delegation_tokens;
+pub mod dispatch;
+mod handlers;
+mod metrics;
+mod net;
+mod node;
+mod quorum_parts;
+mod service_states;
+mod tier_report;
 
-pub use ottla_coordinator as coordinator;
+#[doc(hidden)]
+pub use node::container;
+pub use node::temporary::TemporaryBroker;
+pub use node::{serve, server};
 
 /// What the executable needs of this crate beyond its API. Any release may change it.
 #[doc(hidden)]
@@ -18,14 +34,14 @@ pub mod internal {
 
     pub use ottla_service::companion::{Companion, child};
 
-    use crate::broker::serve;
-    use crate::broker::serve::ReadTopics;
-    pub use crate::broker::serve::check::check_start;
+    use crate::node::serve;
+    use crate::node::serve::ReadTopics;
+    pub use crate::node::serve::check::check_start;
 
     /// What a node needs to check records against schemas, which this crate does not know.
     pub mod schema_validation {
-        pub use crate::broker::schema_validation::validator::{Attempt, OpenValidator, TopicValidator, Validator, Verdict};
-        pub use crate::controller::schema_validation::{Rule, Rules, Strategy};
+        pub use ottla_control_plane::schema_validation::validator::{Attempt, OpenValidator, TopicValidator, Validator, Verdict};
+        pub use ottla_controller::schema_validation::{Rule, Rules, Strategy};
     }
 
     /// Returns the command of a service's process. It is hidden, because only a node runs it.
@@ -49,4 +65,3 @@ pub mod internal {
         serve::main_with(args, companions, open_validator, read_topics)
     }
 }
-

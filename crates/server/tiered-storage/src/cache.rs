@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use futures_util::future::BoxFuture;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 

@@ -6,9 +6,9 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
-use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, ControlRecord, NO_SEQUENCE};
 use ottla_wire::protocol::compression::Compression;
 

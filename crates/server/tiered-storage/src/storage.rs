@@ -16,8 +16,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
 use ottla_object_storage::{Bucket, ErrorKind};
+use ottla_wire::internal::Collect;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 

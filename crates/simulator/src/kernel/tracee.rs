@@ -12,7 +12,6 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use ottla_wire::internal::Collect;
 use anyhow::{Context, Result, bail};
 use nix::libc;
 use nix::sys::personality::{self, Persona};
@@ -22,6 +21,7 @@ use nix::sys::signal::{self, Signal};
 use nix::sys::uio::{RemoteIoVec, process_vm_readv, process_vm_writev};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use ottla_wire::internal::Collect;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, TargetArch};
 
 pub(super) type Registers = libc::user_regs_struct;

@@ -9,8 +9,8 @@ mod probes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use anyhow::Result;
+use ottla_wire::internal::Collect;
 
 use self::duties::{Duty, Soundness};
 use self::probes::Probes;

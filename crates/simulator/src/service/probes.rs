@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 
-use ottla_wire::internal::Collect;
 use anyhow::{Context, Result};
+use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::hash_code;
 use ottla_wire::protocol::batch::{BatchBuilder, Batches};
 use ottla_wire::protocol::codec::{Message, Reader, Request};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes, BytesMut};
+use ottla_wire::internal::Collect;
 use percent_encoding::percent_decode_str;
 
 #[derive(Debug, Default)]

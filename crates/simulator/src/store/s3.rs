@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use jiff::Timestamp;
+use ottla_wire::internal::Collect;
 
 use super::http::{Request, Response};
 use crate::kernel::WALL_LEAD_NS;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{BatchView, Batches};
 
 use crate::damage::Damage;

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, DescribedBroker};
+use ottla_wire::internal::Collect;
 
 use crate::exit::Failure;
 use crate::session::Session;

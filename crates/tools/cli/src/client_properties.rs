@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::properties::{self, PropertiesFile};
+use ottla_wire::internal::sync::Mutex;
 
 use crate::connect_error::ConnectError;
 

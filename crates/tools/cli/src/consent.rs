@@ -2,8 +2,8 @@
 
 use std::io::{self, BufRead, Write};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::inert;
+use ottla_wire::internal::sync::Mutex;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {

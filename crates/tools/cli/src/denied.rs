@@ -20,8 +20,8 @@ pub(crate) fn advice(message: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::protocol::error_code::ErrorCode;
     use super::*;
+    use ottla_wire::protocol::error_code::ErrorCode;
 
     #[test]
     fn the_advice_names_the_type_of_resource() {

@@ -107,8 +107,8 @@ pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use anyhow::Context;
     use super::*;
+    use anyhow::Context;
 
     #[test]
     fn a_closed_pipe_is_found_below_its_context() {

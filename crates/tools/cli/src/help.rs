@@ -17,6 +17,8 @@ pub use page::Page;
 
 /// The release of Apache Kafka whose flags and texts these tools copy.
 pub const KAFKA_VERSION: &str = "4.3.0";
+/// The commit from which that release of Kafka was built.
+pub const KAFKA_COMMIT: &str = "a9ce3221537b8653";
 
 /// Returns whether a command line that asks for help asks only for the summary.
 pub fn wants_summary(words: &[impl AsRef<OsStr>]) -> bool {

@@ -172,8 +172,8 @@ pub fn check_altered(outcomes: Results<TopicPartition, ()>) -> anyhow::Result<()
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::protocol::error_code::ErrorCode;
     use super::*;
+    use ottla_wire::protocol::error_code::ErrorCode;
 
     #[test]
     fn context_does_not_hide_kafkas_words() {

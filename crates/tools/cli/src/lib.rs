@@ -43,4 +43,3 @@ pub mod secret_text;
 pub mod select;
 pub mod terminal;
 pub mod time;
-

@@ -53,8 +53,8 @@ impl LocalBroker {
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::conn::{ConnectFailure, ConnectFailures};
     use super::*;
+    use ottla_client::conn::{ConnectFailure, ConnectFailures};
 
     fn refused_at(server: &str) -> ClientError {
         let error = ConnectError::Io("connection refused".to_owned());

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::Request;
+use ottla_client::{ClientConfig, ClientKind, Cluster};
 use ottla_security::internal::http_client::{HttpClient, Limits};
 use ottla_serdes::internal::{self as serdes, Registry};
 use serde_json::Value;
-use ottla_client::{ClientConfig, ClientKind, Cluster};
 
 use crate::args::Options;
 use crate::session::Session;

@@ -6,11 +6,11 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
-use tokio::task::AbortHandle;
 use ottla_client::Cluster;
 use ottla_client::internal::{Reachability, reachability};
 use ottla_client::lost_brokers::LostBrokers;
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
 
 use super::advertised;
 use super::session::Session;

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use comfy_table::{Attribute, Cell, CellAlignment, Color, ContentArrangement, Table as Drawing, presets};
+use ottla_wire::common::inert;
 use ottla_wire::internal::Collect;
 use serde::Serialize;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
-use ottla_wire::common::inert;
 
 use super::session::Session;
 use super::terminal::own;

@@ -3,8 +3,8 @@
 use std::io::{self, BufRead, Write};
 
 use anyhow::Context;
-use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use ottla_wire::common::text;
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 use super::connect_error::ConnectError;
 use super::exit::Failure;

@@ -6,11 +6,11 @@
 //! ([`to_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source: `TopicFilter.IncludeList`,
 //! `Topic.isInternal`.
 
-use ottla_wire::internal::SharedSort;
 use ottla_client::Admin;
 use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::{suggest, topic_name};
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::common::{topic_name, suggest};
 
 use crate::exit::Failure;
 

@@ -20,7 +20,7 @@ use anyhow::Context;
 use ottla_client::internal::{Reachability, UnreachableListeners, reachability};
 use ottla_client::{ClientError, Cluster};
 use ottla_wire::common::{inert, loggers};
-use ottla_wire::internal::{SharedSort, Collect};
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::args::Options;
 use super::connect_error::{self, ConnectError};

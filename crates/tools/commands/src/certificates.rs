@@ -6,13 +6,13 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use clap::{Arg, Command, ValueHint};
-use ottla_security::certificates::{ADMIN, Directory, Request, Validity};
-use serde_json::{Value, json};
 use ottla_cli::args::{self, value, with_general_args};
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::time::local_minute;
+use ottla_security::certificates::{ADMIN, Directory, Request, Validity};
+use serde_json::{Value, json};
 
 const MAX_DAYS: u32 = 3650;
 

@@ -7,24 +7,22 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::rc::Rc;
 
-use ottla_security::acl::Resource;
-use serde_json::Value;
+pub use crate::schemas::decisions::{SchemaVerdict, assess_schema, level_of_subject, schema_deletion, schema_diff};
+use ottla_admin_tools::acls::explain;
+use ottla_admin_tools::group_tools::partitions::check_partitions;
+use ottla_admin_tools::group_tools::target::{self, Committed, Target};
+use ottla_admin_tools::moves::guard::{self, Placement};
+use ottla_admin_tools::moves::stalls;
+use ottla_admin_tools::moves::summary::Move;
+use ottla_admin_tools::streams_groups::offsets::committed_in_inputs;
 use ottla_cli::brokers::Registered;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
 use ottla_client::admin::{AclBinding, Admin, ElectionType, GroupType, ProducerState, TopicPartitionInfo};
 use ottla_client::{ClientConfig, TopicPartition};
-use ottla_cli::exit::Failure;
+use ottla_security::acl::Resource;
 use ottla_wire::protocol::acls::ResourceType;
-
-use crate::acls::explain;
-use crate::group_tools::partitions::check_partitions;
-use crate::group_tools::target::{self, Committed, Target};
-use crate::moves::guard::{self, Placement};
-use crate::moves::stalls;
-use crate::moves::summary::Move;
-pub use crate::schemas::decisions::{SchemaVerdict, assess_schema, level_of_subject, schema_deletion, schema_diff};
-use ottla_cli::session::Session;
-
-use crate::streams_groups::offsets::committed_in_inputs;
+use serde_json::Value;
 
 /// A transaction that no coordinator knows hangs once it is this old.
 pub const HANGS_AFTER_MS: i64 = crate::health::OLD_AFTER_MS;
@@ -73,7 +71,7 @@ pub async fn uncoordinated(
     admin: &Admin,
     open: Vec<(TopicPartition, ProducerState)>,
 ) -> anyhow::Result<Vec<(TopicPartition, ProducerState)>> {
-    crate::transactions::hanging::without_live(&Notices::default().session(), admin, open).await
+    ottla_admin_tools::transactions::hanging::without_live(&Notices::default().session(), admin, open).await
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -134,7 +132,7 @@ pub async fn plan_reset(
     let new = target::new_offsets(&mut session, admin, group, &partitions, &target, &committed).await?;
     if matches!(kind, GroupType::Classic | GroupType::Consumer) {
         let described = admin.describe_consumer_groups(&[group.to_owned()]).await;
-        crate::group_status::reset_warnings(admin, described.into_values().flatten().collect())
+        ottla_admin_tools::group_status::reset_warnings(admin, described.into_values().flatten().collect())
             .await
             .iter()
             .for_each(|it| session.warn(it));
@@ -146,13 +144,13 @@ pub async fn plan_reset(
 /// Returns the offsets that `kafka-delete-records` would remove. -1 stands for a partition's end.
 pub async fn plan_deletion(admin: &Admin, before: BTreeMap<TopicPartition, i64>) -> anyhow::Result<Vec<(TopicPartition, Range<i64>)>> {
     let notices = Notices::default();
-    let doomed = crate::delete_records::doomed(&mut notices.session(), admin, before).await?;
+    let doomed = ottla_admin_tools::delete_records::doomed(&mut notices.session(), admin, before).await?;
     Ok(doomed.ok_or_else(|| Failure::new(notices.lines().into_iter().next().unwrap_or_default()))?)
 }
 
 /// Returns what an election would do to a partition, or `None` if it needs none.
 pub fn election_outlook(election_type: ElectionType, partition: &TopicPartitionInfo) -> Option<String> {
-    crate::leader_election::outlook(election_type, partition)
+    ottla_admin_tools::leader_election::outlook(election_type, partition)
 }
 
 /// Refuses moves that would lose a replica, and returns the warnings about the others. A move

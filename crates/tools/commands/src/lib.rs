@@ -16,33 +16,6 @@
 //! that work on a data directory without a broker also use `storage`, `raft` and the rest of
 //! `metadata`. No tool uses the broker's modules.
 
-// Kafka's tools.
-mod acls;
-mod broker_api_versions;
-mod client_compatibility;
-mod client_metrics;
-mod cluster;
-mod configs;
-mod consumer_groups;
-mod delegation_tokens;
-mod delete_records;
-mod features;
-mod get_offsets;
-mod groups;
-mod leader_election;
-mod log_dirs;
-mod metadata_quorum;
-mod metadata_shell;
-mod reassign_partitions;
-mod run_class;
-mod server;
-mod share_groups;
-mod storage;
-mod streams_application_reset;
-mod streams_groups;
-mod topics;
-mod transactions;
-
 // The commands that only `ottla` has.
 mod browse;
 mod certificates;
@@ -61,53 +34,33 @@ mod schemas;
 mod short;
 
 // Code that several tools share.
-mod counts;
 mod decisions;
-mod feature_levels;
-mod group_status;
-mod group_tools;
-mod java_class;
-mod json_file;
-mod keeper;
-mod losses;
-mod moves;
-mod rate_meter;
-mod screen;
-mod tiered;
 mod tool;
-mod topic_partitions;
-mod units;
 
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-use ottla_wire::internal::SharedSort;
 use clap::Command;
+use ottla_wire::internal::SharedSort;
 
 // The tools reach these modules of other crates as `ottla_cli::args`, `ottla_client` and so on.
-use ottla_cli::help::{help, operands, version};
-use ottla_cli::tool::{Parser, Tool};
-use ottla_cli::{
-    args, brokers, connect, examples, exit, java_exception, java_json, outcome, output, secret, secret_text, select, session, signals,
-    terminal, time,
+use ottla_admin_tools::{
+    acls, broker_api_versions, client_compatibility, client_metrics, cluster, configs, consumer_groups, delegation_tokens, delete_records,
+    features, get_offsets, groups, java_class, leader_election, log_dirs, metadata_quorum, metadata_shell, reassign_partitions, run_class,
+    server, share_groups, storage, streams_application_reset, streams_groups, topics, transactions,
 };
-use ottla_client as client;
-use ottla_log::{metadata, raft};
+use ottla_admin_tools::{replica_verification, verifiable};
+use ottla_cli::exit;
+use ottla_cli::session::Session;
+use ottla_cli::tool::Tool;
 use ottla_record_tools::{
     confluent_tools, console_consumer, console_producer, console_share_consumer, consumer_perf_test, dump_log, e2e_latency,
-    producer_perf_test, replica_verification, share_consumer_perf_test, verifiable,
+    producer_perf_test, share_consumer_perf_test,
 };
-use ottla_wire::common::suggest;
-use ottla_wire::internal::java::number as java_number;
-use ottla_wire::{common, protocol};
-use session::Session;
 
 pub use ottla_cli::exit::Exit;
 pub use ottla_cli::help::KAFKA_VERSION;
-
-/// The commit from which this release was built.
-const KAFKA_COMMIT: &str = "a9ce3221537b8653";
 
 /// All tools, sorted by name.
 pub(crate) const TOOLS: &[Tool] = &[
@@ -257,18 +210,18 @@ pub mod internal {
     use crate::OwnCommand;
     use crate::check::CheckStart;
     pub use crate::decisions::*;
-    pub use crate::losses::config_loss;
-    pub use crate::moves::balancer_status::balancer_status;
-    pub use crate::tiered::tier_sizes;
-    pub use crate::topics::declarative::startup::read_topics_file;
-    pub use crate::units::resolve as resolve_unit;
+    pub use ottla_admin_tools::losses::config_loss;
+    pub use ottla_admin_tools::moves::balancer_status::balancer_status;
+    pub use ottla_admin_tools::tiered::tier_sizes;
+    pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
+    pub use ottla_admin_tools::units::resolve as resolve_unit;
 
     pub mod group_status {
-        pub use crate::group_status::*;
+        pub use ottla_admin_tools::group_status::*;
     }
 
     pub mod keeper {
-        pub use crate::keeper::*;
+        pub use ottla_admin_tools::keeper::*;
     }
 
     /// As [`crate::ottla`], for an executable with a node, whose start `ottla check` can then check.

@@ -7,18 +7,18 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::{Arg, Command};
-use ottla_cli::profile::{Entry, Profiles, active};
-use ottla_security::internal::{PASSWORD_COMMAND, TOKEN_COMMAND, split_command};
-use ottla_wire::internal::Collect;
-use serde_json::json;
 use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{self, Format, Table, TableCell, Tone, text};
+use ottla_cli::profile::{Entry, Profiles, active};
 use ottla_cli::secret_text::shown_value;
 use ottla_cli::session::{Session, runtime};
+use ottla_cli::{connect, schema_registry};
 use ottla_client::internal::{CONNECT_TO, prepare_login};
 use ottla_client::{Admin, ClientConfig, ClientKind};
-use ottla_cli::{schema_registry, connect};
+use ottla_security::internal::{PASSWORD_COMMAND, TOKEN_COMMAND, split_command};
+use ottla_wire::internal::Collect;
+use serde_json::json;
 
 /// How long `create` and `use` wait for the cluster of a profile with a guard.
 const MEET_WITHIN: Duration = Duration::from_secs(2);
@@ -344,7 +344,7 @@ mod tests {
     #[test]
     fn every_client_of_a_tool_begins_with_the_profile() {
         let mut found = Vec::new();
-        for folder in ["src", "../cli/src", "../record-tools/src"] {
+        for folder in ["src", "../admin-tools/src", "../cli/src", "../record-tools/src"] {
             without_profile(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut found);
         }
         // This file builds a configuration only to check a new profile.

@@ -5,13 +5,13 @@ use std::io::{self, Write};
 
 use clap::Command;
 use clap::error::ErrorKind;
-use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::args::{self, Options};
 use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::help::{KAFKA_COMMIT, KAFKA_VERSION, Page, compatible_help, help, version, wants_summary};
 use ottla_cli::session::Session;
-use ottla_cli::help::{Page, compatible_help, wants_summary, KAFKA_VERSION, help, version};
+use ottla_cli::tool::{Parser, Tool};
 
-use crate::{KAFKA_COMMIT, other_tools};
+use crate::other_tools;
 
 /// Parses the words after the name of a tool, answers `--help` and `--version`, and otherwise runs
 /// the tool. `after_help` prints what follows the help.

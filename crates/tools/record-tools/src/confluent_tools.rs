@@ -2,8 +2,8 @@
 //! producer with another default for its formatter or line reader.
 
 use clap::Command;
-use ottla_schema::SchemaType;
 use ottla_cli::tool::{Parser, Tool};
+use ottla_schema::SchemaType;
 
 use crate::{console_consumer, console_producer};
 

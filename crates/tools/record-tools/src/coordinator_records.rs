@@ -6,9 +6,9 @@
 //! `CoordinatorRecordJsonConverters` of each coordinator.
 
 use bytes::Bytes;
-use serde_json::Value;
 use ottla_wire::protocol::codec::{DecodeError, Message, Reader, VersionRange};
 use ottla_wire::protocol::messages::*;
+use serde_json::Value;
 
 /// A coordinator, each of which has its own topic and types of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 //! keep at most half a million samples.
 
 use hdrhistogram::Histogram;
-use serde_json::{Value, json};
 use ottla_wire::internal::java::number::fixed;
+use serde_json::{Value, json};
 
 /// The largest latency, one day in microseconds. Longer ones are counted as this.
 const LONGEST_US: u64 = 86_400_000_000;

@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use ottla_client::consumer::ConsumerRecord;
 use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Decoder, Registry, SchemaId};
 use regex::bytes::{Regex, RegexBuilder};
-use ottla_client::consumer::ConsumerRecord;
 
 use crate::console_consumer::decoding::{Decoding, Tolerance};
 use crate::console_consumer::deserializer::Deserializer;

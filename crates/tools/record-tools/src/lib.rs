@@ -14,9 +14,7 @@ pub mod dump_log;
 pub mod e2e_latency;
 pub mod producer_perf_test;
 pub mod relay;
-pub mod replica_verification;
 pub mod share_consumer_perf_test;
-pub mod verifiable;
 
 // Code that several tools share.
 mod coordinator_records;
@@ -32,4 +30,3 @@ pub mod remote_options;
 mod schema_options;
 mod template;
 pub mod to_print;
-

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, ValueHint};
-use ottla_tiered_storage::{RemoteError, RemoteStorage};
 use ottla_cli::args::{Options, file, value};
-use ottla_wire::common::config_providers;
 use ottla_cli::connect;
 use ottla_cli::exit::Failure;
-use ottla_log::metadata::config::variables;
 use ottla_cli::session::Session;
+use ottla_log::metadata::config::variables;
+use ottla_tiered_storage::{RemoteError, RemoteStorage};
+use ottla_wire::common::config_providers;
 
 /// Returns both flags. `help` says what the tool does with the bucket.
 pub fn args(help: &'static str) -> [Arg; 2] {

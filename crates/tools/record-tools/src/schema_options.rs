@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ValueHint};
-use ottla_cli::schema_registry::{self, is_registry_property};
-use ottla_schema::SchemaType;
-use ottla_serdes::internal::{LocalSchema, Part, References, Registry, URL, load_schema};
 use ottla_cli::args::{Options, file, value};
 use ottla_cli::exit::Usage;
+use ottla_cli::schema_registry::{self, is_registry_property};
 use ottla_cli::session::Session;
+use ottla_schema::SchemaType;
+use ottla_serdes::internal::{LocalSchema, Part, References, Registry, URL, load_schema};
 
 pub(crate) type Properties = BTreeMap<String, String>;
 

@@ -2,8 +2,8 @@
 //! that was decoded.
 
 use bytes::Bytes;
-use ottla_serdes::internal::SchemaId;
 use ottla_client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
+use ottla_serdes::internal::SchemaId;
 
 /// What stands in the place of a key or value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_wire::internal::SharedSort;
 use ottla_wire::common::text;
+use ottla_wire::internal::SharedSort;
 
 use crate::binary::read_file;
 use crate::error::Error;

@@ -6,9 +6,9 @@
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
-use ottla_wire::common::clock::{Clock, SystemClock};
 
 use super::context::Context;
 use super::replay::ReplayCache;

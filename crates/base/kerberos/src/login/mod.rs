@@ -10,8 +10,8 @@ use std::pin::Pin;
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::internal::sync::Mutex;
 use tokio::task::JoinSet;
 
 use crate::cache;

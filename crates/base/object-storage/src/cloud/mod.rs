@@ -20,13 +20,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use ottla_wire::internal::Collect;
 use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, PutMode, UpdateVersion};
+use ottla_wire::internal::Collect;
 
 use self::transport::{Expected, Transport};
 use crate::error::{Error, Result, conflict, excerpt, invalid, not_found, unavailable};

@@ -8,12 +8,12 @@
 
 use std::io::ErrorKind;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::text;
+use ottla_wire::internal::sync::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 use tokio::sync::watch;
@@ -186,4 +186,3 @@ fn last_line(errors: &str, output: &str, words: &[String]) -> Option<String> {
     });
     Some(shown.collect())
 }
-

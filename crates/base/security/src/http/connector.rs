@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use hyper::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use ottla_wire::common::java_options::JavaOptions;
+use ottla_wire::internal::sync::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

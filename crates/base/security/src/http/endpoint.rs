@@ -5,11 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use hyper::{Method, Request, StatusCode, Uri, header};
 use ottla_wire::common::text;
 use ottla_wire::internal::Backoff;
+use ottla_wire::internal::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::client::{HttpClient, Limits};

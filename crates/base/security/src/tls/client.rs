@@ -147,7 +147,6 @@ impl ClientTls {
         config.resumption = Resumption::disabled();
         Arc::new(config)
     }
-
 }
 
 pub(super) fn checks_name(settings: &Settings) -> Result<bool, SettingError> {

@@ -10,9 +10,9 @@ use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use ottla_wire::internal::SharedSort;
 use ottla_wire::common::java_options::SystemProperty;
 use ottla_wire::common::text;
+use ottla_wire::internal::SharedSort;
 use ring::digest::{Context, SHA256};
 
 use crate::java_properties;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_security::secret::Secret;
+use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::{Ready, Security, Surroundings};

@@ -13,11 +13,10 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use hyper::header::HeaderValue;
 use hyper::server::conn::http1;
@@ -25,6 +24,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use ottla_security::tls::ServerTls;
+use ottla_wire::internal::sync::Mutex;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -37,11 +37,11 @@ use self::seats::{Seat, Seats};
 use crate::browsers::{Browsers, Names};
 use crate::endpoint::{Failure, Observed, Pending};
 use crate::logins::Logins;
+use crate::open_files;
 use crate::routes::Rules;
 use crate::shares::Shares;
 use crate::streamed::Outgoing;
 use crate::throttle::Throttle;
-use crate::open_files;
 
 const MAX_HEAD_BYTES: usize = 64 << 10;
 /// Each may hold the head of a request.

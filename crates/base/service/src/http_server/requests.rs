@@ -16,11 +16,11 @@ use tokio::time::timeout;
 use super::seats::Lease;
 use super::{Client, Server, http2};
 use crate::caller::Caller;
+use crate::endpoint;
 use crate::logins::Unwelcome;
 use crate::routes::{CHANGES, Effect, READS, Rules};
 use crate::shares::{Holder, Share};
 use crate::streamed::{Held, Upload};
-use crate::endpoint;
 
 /// The server stops reading a refused body when nothing arrives for this long.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);

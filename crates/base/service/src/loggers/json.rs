@@ -6,12 +6,12 @@
 use std::fmt::Debug;
 use std::io::Write;
 
+use ottla_wire::common::inert;
+use ottla_wire::common::loggers::logger_name;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
-use ottla_wire::common::inert;
-use ottla_wire::common::loggers::logger_name;
 
 /// Writes events to standard error.
 pub(super) struct Lines;

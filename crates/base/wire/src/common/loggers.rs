@@ -14,11 +14,12 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 use super::inert;
+use super::sort::SharedSort;
 
 /// The crates of the workspace, and the names that programs use for them. The modules of
 /// `ottla_cli` and `ottla_record_tools` count among the tools.
 const CRATES: &[(&str, &str)] = &[
-    ("ottla_object_storage", "ottla::bucket"),
+    ("ottla_bucket", "ottla::bucket"),
     ("ottla_cli", "ottla::tools"),
     ("ottla_client", "ottla::client"),
     ("ottla_connect", "ottla::connect"),
@@ -78,6 +79,42 @@ pub const MOVED: [(&str, &str); 20] = [
     ("broker::transaction_coordinator", "broker::coordinators::transaction"),
 ];
 
+/// The original path from which a logger's name derives, and a crate or module that now has that
+/// code. Add a line when you move or rename a module that logs.
+const RELOCATED: &[(&str, &str)] = &[
+    ("ottla_bucket", "ottla_object_storage"),
+    ("ottla_connect::config", "ottla_connect_core::config"),
+    ("ottla_connect::storage", "ottla_connect_core::storage"),
+    ("ottla_connect::worker", "ottla_connect_worker"),
+    ("ottla_node::broker", "ottla_node"),
+    ("ottla_node::broker::access", "ottla_data_plane::access"),
+    ("ottla_node::broker::authentication", "ottla_control_plane::authentication"),
+    ("ottla_node::broker::backup::state", "ottla_control_plane::backup_state"),
+    ("ottla_node::broker::config", "ottla_control_plane::config"),
+    ("ottla_node::broker::controller_link", "ottla_control_plane::controller_link"),
+    ("ottla_node::broker::controller_link::controller_registration", "ottla_node::controller_registration"),
+    ("ottla_node::broker::controller_link::death_watch", "ottla_node::death_watch"),
+    ("ottla_node::broker::coordinators", "ottla_data_plane::coordinators"),
+    ("ottla_node::broker::metrics", "ottla_data_plane::metrics"),
+    ("ottla_node::broker::metrics::endpoint", "ottla_node::metrics::endpoint"),
+    ("ottla_node::broker::net", "ottla_data_plane::net"),
+    ("ottla_node::broker::net::acceptors", "ottla_node::net::acceptors"),
+    ("ottla_node::broker::net::endpoints", "ottla_node::net::endpoints"),
+    ("ottla_node::broker::net::host_name", "ottla_node::net::host_name"),
+    ("ottla_node::broker::node::loggers", "ottla_control_plane::loggers"),
+    ("ottla_node::broker::quorum", "ottla_control_plane::quorum"),
+    ("ottla_node::broker::quota", "ottla_data_plane::quota"),
+    ("ottla_node::broker::rejected_records", "ottla_data_plane::rejected_records"),
+    ("ottla_node::broker::remote_reads", "ottla_data_plane::remote_reads"),
+    ("ottla_node::broker::schema_validation", "ottla_data_plane::schema_validation"),
+    ("ottla_node::broker::schema_validation::registry", "ottla_control_plane::schema_validation::registry"),
+    ("ottla_node::broker::share", "ottla_data_plane::share"),
+    ("ottla_node::broker::tiering", "ottla_tiering"),
+    ("ottla_node::controller", "ottla_controller"),
+    ("ottla_node::replication", "ottla_replication"),
+    ("ottla_tools::verifiable", "ottla_admin_tools::verifiable"),
+];
+
 /// Returns `path` with the beginning `from` replaced by `to`, if it is that module or one in it.
 fn moved(path: &str, from: &str, to: &str) -> Option<String> {
     let rest = path.strip_prefix(from).filter(|rest| rest.is_empty() || rest.starts_with("::"))?;
@@ -86,6 +123,14 @@ fn moved(path: &str, from: &str, to: &str) -> Option<String> {
 
 /// Returns the logger name of a module. `tracing` knows the module by its path within its crate.
 pub fn logger_name(module_path: &str) -> Cow<'_, str> {
+    let originals = RELOCATED.iter().filter_map(|(original, current)| Some((current.len(), moved(module_path, current, original)?)));
+    match originals.max() {
+        Some((_, original)) => name_of_original_path(&original).into_owned().into(),
+        None => name_of_original_path(module_path),
+    }
+}
+
+fn name_of_original_path(module_path: &str) -> Cow<'_, str> {
     let (owner, path) = module_path.split_once("::").unwrap_or((module_path, ""));
     if let Some(connector) = module_path.strip_prefix(CONNECTOR_CRATE) {
         return format!("ottla::connector::{connector}").into();
@@ -98,8 +143,15 @@ pub fn logger_name(module_path: &str) -> Cow<'_, str> {
     format!("{known_as}::{}", kept.as_deref().unwrap_or(path)).into()
 }
 
-/// Returns the beginning of the module paths that a logger name stands for.
+/// Returns the beginning of the module paths that a logger name stands for. Its child loggers may be
+/// in other crates, so use [`with_module_paths`] to build a filter.
 pub fn module_path(logger: &str) -> Cow<'_, str> {
+    let path = original_path(logger);
+    let relocated = RELOCATED.iter().filter_map(|(original, current)| Some((original.len(), moved(&path, original, current)?)));
+    relocated.max().map_or(path, |(_, current)| current.into())
+}
+
+fn original_path(logger: &str) -> Cow<'_, str> {
     let Some(path) = logger.strip_prefix("ottla::") else { return logger.into() };
     let (module, rest) = path.split_at(path.find("::").unwrap_or(path.len()));
     match module {
@@ -117,15 +169,30 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     }
 }
 
-/// Replaces the logger names in a filter such as `warn,ottla::broker=debug` by module paths. The
-/// loggers of the tools are in three crates, so each of their names becomes three paths.
+/// Returns the module paths that the loggers stand for, each with its logger's level. If two loggers
+/// cover the same path, the more specific one comes later, so that it wins in a filter.
+#[doc(hidden)]
+pub fn levels_by_module_path<'a, L: Copy>(loggers: impl Iterator<Item = (&'a str, L)>) -> Vec<(String, L)> {
+    let mut loggers: Vec<_> = loggers.map(|(name, level)| (original_path(name), level)).collect();
+    loggers.shared_sort_by_key(|(path, _)| path.len());
+    let mut levels = Vec::new();
+    for (path, level) in loggers {
+        let relocated = RELOCATED.iter().filter_map(|(original, current)| match original.starts_with(&*path) {
+            true => (!current.starts_with(&*path)).then(|| (*current).to_owned()),
+            false => moved(&path, original, current),
+        });
+        let of_tools = ["ottla_cli", "ottla_record_tools"].into_iter().filter_map(|owner| moved(&path, "ottla_tools", owner));
+        levels.extend([path.to_string()].into_iter().chain(relocated).chain(of_tools).map(|path| (path, level)));
+    }
+    levels
+}
+
+/// Replaces the logger names in a filter such as `warn,ottla::broker=debug` by module paths. A name
+/// becomes several paths if its modules are in several crates.
 pub fn with_module_paths(filter: &str) -> String {
-    let directives = filter.split(',').flat_map(|directive| {
-        let (name, level) = directive.split_at(directive.find('=').unwrap_or(directive.len()));
-        let of_tools = ["ottla_cli", "ottla_record_tools"].into_iter().filter_map(|owner| moved(name.trim(), "ottla::tools", owner));
-        [module_path(name.trim()).into_owned()].into_iter().chain(of_tools).map(move |path| format!("{path}{level}"))
-    });
-    directives.collect::<Vec<_>>().join(",")
+    let directives = filter.split(',').map(|directive| directive.split_at(directive.find('=').unwrap_or(directive.len())));
+    let levels = levels_by_module_path(directives.map(|(name, level)| (name.trim(), level)));
+    levels.into_iter().map(|(path, level)| path + level).collect::<Vec<_>>().join(",")
 }
 
 /// Returns a filter such as `WARN,ottla::broker=debug` with log4j's levels replaced by those of
@@ -199,10 +266,12 @@ mod tests {
     #[test]
     fn a_logger_is_named_as_programs_name_the_module() {
         let names = [
-            ("ottla::broker", "ottla_node::broker"),
-            ("ottla::broker::connection", "ottla_node::broker::net::connection"),
-            ("ottla::broker::share", "ottla_node::broker::share"),
-            ("ottla::broker::share_groups", "ottla_node::broker::share::groups"),
+            ("ottla::broker", "ottla_node"),
+            ("ottla::bucket", "ottla_object_storage"),
+            ("ottla::controller::topics", "ottla_controller::topics"),
+            ("ottla::broker::connection", "ottla_data_plane::net::connection"),
+            ("ottla::broker::share", "ottla_data_plane::share"),
+            ("ottla::broker::share_groups", "ottla_data_plane::share::groups"),
             ("ottla::storage::log", "ottla_log::storage::log"),
             ("ottla::coordinator::group", "ottla_coordinator::group"),
             ("ottla::client::conn", "ottla_client::conn"),
@@ -218,7 +287,19 @@ mod tests {
         for (logger, path) in names {
             assert_eq!((logger_name(path), module_path(logger)), (logger.into(), path.into()));
         }
-        assert_eq!(with_module_paths("warn, ottla::raft=debug,hyper=off"), "warn,ottla_log::raft=debug,hyper=off");
+        assert_eq!(with_module_paths("warn, ottla::raft=debug,hyper=off"), "warn,hyper=off,ottla_log::raft=debug");
+    }
+
+    #[test]
+    fn the_most_specific_logger_sets_the_level_in_every_crate() {
+        let filter = with_module_paths("ottla::broker::quorum=error,ottla::broker=debug,ottla=warn");
+        let filter: tracing_subscriber::filter::Targets = filter.parse().unwrap();
+        let level = |path| [Level::DEBUG, Level::WARN, Level::ERROR].into_iter().find(|level| filter.would_enable(path, level));
+        for path in ["ottla_node::node::server", "ottla_data_plane::net::connection", "ottla_control_plane::config", "ottla_tiering"] {
+            assert_eq!(level(path), Some(Level::DEBUG), "{path}");
+        }
+        assert_eq!(level("ottla_control_plane::quorum::thread"), Some(Level::ERROR));
+        assert_eq!(level("ottla_controller::topics"), Some(Level::WARN));
     }
 
     #[test]

@@ -4,8 +4,8 @@
 //!
 //! Source: Kafka's `StripedReplicaPlacer`.
 
-use crate::common::sort::SharedSort;
 use super::random::Random;
+use crate::common::sort::SharedSort;
 
 /// A broker that may take replicas.
 #[derive(Debug, Clone)]

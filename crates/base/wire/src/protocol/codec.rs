@@ -12,9 +12,9 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::common::sort::SharedSort;
 use super::records::Records;
 use crate::common::file_slice::FileSlice;
+use crate::common::sort::SharedSort;
 use crate::common::uuid::Uuid;
 
 /// Why bytes are not a valid message.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::SharedSort;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, excerpt};
 use ottla_cli::output::{self, Format, MISSING, print_json};
 use ottla_cli::session::Session;
 use ottla_client::ConsumerRecord;
 use ottla_wire::common::inert::shell_word;
+use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::queue::{HEADERS_KEY, Queue, header, lacks_record};

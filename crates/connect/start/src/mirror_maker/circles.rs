@@ -1,11 +1,9 @@
 //! Refuses the flows of a file that would carry records back to where they came from, without end.
 
-use std::collections::BTreeSet;
-
-use ottla_wire::internal::Collect;
 use anyhow::ensure;
 use ottla_connect_api::Properties;
 use ottla_connector_mirror::flow::Flow;
+use ottla_wire::internal::Collect;
 
 /// An enabled flow. Its clusters have the names of the file, which its own aliases may differ from.
 pub(super) struct Edge<'a> {

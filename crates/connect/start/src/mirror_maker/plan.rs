@@ -8,7 +8,6 @@
 
 use std::collections::BTreeSet;
 
-use ottla_wire::internal::Collect;
 use anyhow::{bail, ensure};
 use ottla_connect::{FlowSettings, is_rest_key, is_source_key};
 use ottla_connect_api::Properties;
@@ -16,6 +15,7 @@ use ottla_connector_mirror::flow::{Flow, why_unused};
 use ottla_connector_mirror::keys::{BYTES, CHECKPOINT_CLASS, HEARTBEAT_CLASS, SOURCE_CLASS, definition, is_of_connection, is_own};
 use ottla_wire::common::config_providers::resolve_strictly;
 use ottla_wire::common::suggest::closest;
+use ottla_wire::internal::Collect;
 
 use super::circles::{self, Edge};
 use super::old_keys;

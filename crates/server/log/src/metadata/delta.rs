@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_wire::internal::Collect;
 use imbl::OrdMap;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 
 use super::image::{ConfigResource, ConfigResourceType, MetadataImage, Provenance, TopicImage};
 

@@ -216,8 +216,8 @@ fn java_date(now_ms: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::common::clock::ManualClock;
     use super::*;
+    use ottla_wire::common::clock::ManualClock;
 
     fn options(dir: &Path) -> FormatOptions {
         FormatOptions {

@@ -118,9 +118,9 @@ impl MetadataLoader {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use ottla_wire::common::uuid::Uuid;
     use ottla_wire::protocol::messages::{ConfigRecord, PartitionRecord, TopicRecord};
-    use super::*;
 
     fn topic(name: &str, id: u128, partition_epoch: i32) -> Vec<MetadataRecord> {
         let topic_id = Uuid::from_u128(id);

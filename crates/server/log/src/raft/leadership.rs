@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::SharedSort;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
 
 use super::voters::{ReplicaKey, Voter, VoterSet};
 

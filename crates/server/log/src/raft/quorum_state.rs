@@ -3,8 +3,8 @@
 //! Source: Kafka's `FileQuorumStateStore` and `QuorumStateData`. Version 1 belongs to kraft.version
 //! 1, version 0 to the ones before.
 
-use serde_json::{Value, json};
 use ottla_wire::common::uuid::Uuid;
+use serde_json::{Value, json};
 
 use super::voters::ReplicaKey;
 

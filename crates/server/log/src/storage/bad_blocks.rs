@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::{MutexGuard, OnceLock};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::sync::Mutex;
 
 /// The unit in which reads fail, and to which those that bypass the page cache must be aligned.
 pub(super) const BLOCK_BYTES: usize = 4096;

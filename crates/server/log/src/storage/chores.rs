@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Poll, Waker};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::sync::Mutex;
 
 /// The flags of all logs of a node.
 #[derive(Debug)]

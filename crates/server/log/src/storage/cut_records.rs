@@ -11,9 +11,9 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use serde_json::{Value, json};
 
 use super::dir_names::STRAY_DIR_SUFFIX;
 use super::errors::StorageError;

@@ -20,9 +20,9 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use tokio::sync::watch;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
+use tokio::sync::watch;
 
 use super::dir_names::damaged_name;
 use super::errors::{Damaged, StorageError};

@@ -11,11 +11,11 @@
 pub(crate) mod stall;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::MutexGuard;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::histogram::Histogram;
+use ottla_wire::internal::sync::Mutex;
 
 use self::stall::{AtomicStall, Stall};
 use super::dir_checkpoints::DirCheckpoints;

@@ -10,11 +10,11 @@
 use std::io::Cursor;
 use std::sync::MutexGuard;
 
-use ottla_wire::internal::sync::Mutex;
 use flate2::{FlushDecompress, Status};
-use zstd::zstd_safe::{self, DCtx};
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchView, LOG_OVERHEAD, Survey};
 use ottla_wire::protocol::compression::Compression;
+use zstd::zstd_safe::{self, DCtx};
 
 /// The most that is inflated in one piece, which takes a millisecond or two. Clients send at most
 /// this much unless they are configured otherwise.

@@ -31,10 +31,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::{Mutex, RwLock};
 
 use super::checkpoint::{CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT};
 use super::chores::Chores;

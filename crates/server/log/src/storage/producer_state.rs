@@ -18,8 +18,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
 
 use super::errors::StorageError;
 use super::fs;

@@ -27,8 +27,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::file_slice::FileSlice;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::BatchHeader;
 use ottla_wire::protocol::records::Records;
 

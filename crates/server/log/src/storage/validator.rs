@@ -25,7 +25,9 @@ use std::borrow::Cow;
 use std::num::NonZeroU32;
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchBuilder, BatchError, BatchHeader, BatchView, Batches, DecompressionLimits, NO_TIMESTAMP, Survey, TimestampType};
+use ottla_wire::protocol::batch::{
+    BATCH_OVERHEAD, BatchBuilder, BatchError, BatchHeader, BatchView, Batches, DecompressionLimits, NO_TIMESTAMP, Survey, TimestampType,
+};
 use ottla_wire::protocol::compression::Compression;
 
 use super::config::LogConfig;

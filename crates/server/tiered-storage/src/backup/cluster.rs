@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_wire::internal::Collect;
 use bytes::Bytes;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::snapshot;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::format::stored;

@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use ottla_wire::common::topic_name::{CONSUMER_OFFSETS, SHARE_GROUP_STATE};
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::BatchBuilder;
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::compression::Compression;

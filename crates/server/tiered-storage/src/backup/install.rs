@@ -7,7 +7,6 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_wire::internal::SharedSort;
 use futures_util::FutureExt;
 use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
 use ottla_log::metadata::record::VersionedRecord;
@@ -19,6 +18,7 @@ use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
 
 use super::cluster::{Backup, values};
 use super::plan::{BROKER_EPOCH, Plan, SNAPSHOT, has_run};

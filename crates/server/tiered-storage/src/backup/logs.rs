@@ -9,12 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_wire::internal::Collect;
 use bytes::Bytes;
 use ottla_log::storage::log::{FetchIsolation, Log};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, Record};
 
 use super::format::stored;

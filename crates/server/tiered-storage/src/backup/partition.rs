@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use ottla_log::storage::inspect::snapshot_producers;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
 
 use super::cluster::{Backup, Position};
 use super::format::stored;

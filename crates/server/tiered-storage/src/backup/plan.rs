@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_wire::internal::Collect;
 use futures_util::FutureExt;
 use ottla_log::metadata::features::{LATEST_METADATA_VERSION, MetadataVersion};
 use ottla_log::metadata::image::{
@@ -21,6 +20,7 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name::{self, TRANSACTION_STATE};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 
 use super::cluster::{
     self, Backup, Configs, Metadata, NO_BROKER, Position, Positions, brokers_of, config_record, is_bookkeeping, target_replicas,

@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use ottla_log::metadata::config::{self, UpdateMode, synonyms};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 
 use super::cluster::{Backup, Configs, NO_BROKER, brokers_of, config_record, topic_configs};
 use super::format::stored;

@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_object_storage::{ErrorKind, Fault, Memory, Operation};
 use ottla_log::storage::log::{Log, LogOptions};
+use ottla_object_storage::{ErrorKind, Fault, Memory, Operation};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use futures_util::FutureExt;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{TransactionLogKey, TransactionLogValue};
 
 use super::format::stored;

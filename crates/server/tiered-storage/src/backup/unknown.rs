@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_wire::internal::Collect;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER};
 use ottla_log::metadata::record::MetadataRecord;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
 use super::cluster::{self, Backup, brokers_of, is_bookkeeping, target_replicas, topic_configs};

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ottla_wire::internal::sync::Mutex;
 use bytes::Bytes;
 use ottla_object_storage::Buffer;
+use ottla_wire::internal::sync::Mutex;
 
 use super::RemoteStorage;
 use crate::cache::{Download, Kind};

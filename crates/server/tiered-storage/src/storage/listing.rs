@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::SharedSort;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use ottla_log::storage::inspect::snapshot_producers;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::Batches;
 
 use super::RemoteStorage;

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use ottla_wire::internal::SharedSort;
 use bytes::Bytes;
-use ottla_object_storage::Buffer;
 use ottla_log::storage::fs;
+use ottla_object_storage::Buffer;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader};
 use ottla_wire::protocol::compression::Compression;
 use tokio::time::Instant;

@@ -3,9 +3,9 @@
 
 use std::cmp::Reverse;
 
-use ottla_wire::internal::SharedSort;
 use clap::{Arg, Command};
 use ottla_wire::common::suggest;
+use ottla_wire::internal::SharedSort;
 
 use super::OtherTools;
 

@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until, timeout_at};
 use ottla_client::admin::Admin;
 use ottla_client::conn::{ConnectError, RequestError};
 use ottla_client::consumer::{Consumer, ConsumerError};
@@ -18,6 +17,7 @@ use ottla_client::producer::Producer;
 use ottla_client::share_consumer::{ShareConsumer, ShareConsumerError};
 use ottla_client::{ClientConfig, ClientError, ClientKind, Cluster};
 use ottla_wire::internal::{Backoff, Collect};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::connect_error::has_no_address;
 use crate::progress::Boxed;

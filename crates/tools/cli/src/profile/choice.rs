@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use ottla_wire::internal::SharedSort;
-use ottla_wire::internal::sync::Mutex;
-use ottla_serdes::internal::{self as serdes, RegistryUrl};
 use ottla_client::internal::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 use ottla_client::{ChangeGuard, Profile, ProfileChooser};
+use ottla_serdes::internal::{self as serdes, RegistryUrl};
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::Api;
 
 use super::addresses::{self, Addresses};
@@ -428,8 +428,8 @@ fn seen(id: Option<&str>, mut nodes: Vec<String>) -> Seen {
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::{ClientConfig, ClientKind};
     use super::*;
+    use ottla_client::{ClientConfig, ClientKind};
 
     const PROFILES: &str = r#"{"profiles": {
         "far": {"properties": {"bootstrap.servers": "far:1"}},

@@ -9,8 +9,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use serde::{Deserialize, Serialize};
 use ottla_wire::common::{suggest, text};
+use serde::{Deserialize, Serialize};
 
 use crate::client_properties::read_properties;
 use crate::exit::Failure;

@@ -4,10 +4,10 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crossterm::event::{KeyCode, KeyEvent};
+use ottla_cli::output::{Cut, TableCell, Tone, cut, printable, wrapped};
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use unicode_width::UnicodeWidthStr;
-use ottla_cli::output::{Cut, TableCell, Tone, cut, printable, wrapped};
 
 use super::canvas::{Canvas, QUIET, SELECTED, STRONG, line, style};
 use super::groups::Groups;

@@ -6,15 +6,14 @@
 use std::io;
 
 use crossterm::{cursor, queue, terminal};
+use ottla_admin_tools::counts::counted_with_commas;
+use ottla_cli::output::{Cut, GAP, MISSING, TableCell, Tone, cut, printable};
+use ottla_wire::common::inert;
 use ratatui::backend::{Backend, CrosstermBackend};
 use ratatui::buffer::{Buffer, Cell};
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 use unicode_width::UnicodeWidthStr;
-use ottla_wire::common::inert;
-use ottla_cli::output::{Cut, GAP, MISSING, TableCell, Tone, cut, printable};
-
-use crate::counts::counted_with_commas;
 
 pub(super) const STRONG: Style = Style::new().add_modifier(Modifier::BOLD);
 pub(super) const QUIET: Style = Style::new().add_modifier(Modifier::DIM);

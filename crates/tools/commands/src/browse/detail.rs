@@ -4,12 +4,12 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 use indicatif::HumanBytes;
+use ottla_cli::time::TimeFormat;
 use ottla_record_tools::readable::{self, Kind, Layout};
+use ottla_wire::common::inert;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
 use unicode_width::UnicodeWidthChar;
-use ottla_wire::common::inert;
-use ottla_cli::time::TimeFormat;
 
 use super::canvas::{Canvas, QUIET, STRONG, count, line};
 use super::job::{Context, Job};

@@ -2,17 +2,17 @@
 
 use std::collections::HashMap;
 
+use ottla_admin_tools::group_status::{GroupStatus, Member, duration_text};
+use ottla_admin_tools::group_tools::lag::{Lag, lag_tone};
+use ottla_cli::output::{Cut, MISSING, TableCell, Tone, or_missing};
 use ratatui::layout::Rect;
 use tokio::sync::watch;
-use ottla_cli::output::{Cut, MISSING, TableCell, Tone, or_missing};
 
 use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate, style};
 use super::job::{Context, Job, Wanted, want};
 use super::keys::{Hints, Key, Question, Request};
 use super::list::{Catalog, Selection};
 use super::reading::groups::{self, Report};
-use crate::group_status::{GroupStatus, Member, duration_text};
-use crate::group_tools::lag::{Lag, lag_tone};
 
 const GROUPS: [Column; 9] = [
     Column::text("GROUP", Cut::Middle, 30),

@@ -8,10 +8,10 @@ use std::pin::Pin;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use ottla_client::admin::{Admin, IsolationLevel};
 use ottla_serdes::internal::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
-use ottla_client::admin::{Admin, IsolationLevel};
 
 /// The pause between two looks at figures that change, and before another attempt after an error.
 pub(super) const TICK: Duration = Duration::from_secs(2);

@@ -26,19 +26,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Arg, Command, ValueHint};
-use ottla_serdes::internal::Registry;
+use ottla_admin_tools::screen::{Event, Screen};
 use ottla_cli::args::{self, Options, connection_args, value};
+use ottla_cli::exit::{Exit, Failure, Usage, one_line};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::signals::{HUNG_UP, Signals};
+use ottla_cli::{connect, schema_registry};
 use ottla_client::ClientConfig;
 use ottla_client::admin::{Admin, IsolationLevel};
 use ottla_client::cluster::AutoCreate;
-use ottla_cli::exit::{Exit, Failure, Usage, one_line};
-use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_cli::session::{Session, runtime};
-use ottla_cli::signals::{HUNG_UP, Signals};
+use ottla_serdes::internal::Registry;
 use ottla_wire::common::suggest;
-use ottla_cli::{schema_registry, connect};
+use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::screen::{Event, Screen};
 use app::{App, Effect};
 use canvas::Canvas;
 use job::Context;

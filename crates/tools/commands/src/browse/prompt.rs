@@ -1,10 +1,10 @@
 //! A line that the user types and edits, with the usual keys of a shell.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use ottla_cli::output::{Cut, cut, printable};
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use unicode_width::UnicodeWidthStr;
-use ottla_cli::output::{Cut, cut, printable};
 
 use super::canvas::{Canvas, SELECTED, STRONG};
 use super::keys::Question;

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use ottla_record_tools::lens::Search;
-use ottla_record_tools::readable::{self, Layout};
-use ratatui::layout::Rect;
-use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_cli::exit::excerpt;
 use ottla_cli::output::{Cut, MISSING, TableCell, Tone, cut, wrapped};
 use ottla_cli::time::{self, TimeFormat};
+use ottla_record_tools::lens::Search;
+use ottla_record_tools::readable::{self, Layout};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ratatui::layout::Rect;
 
 use super::canvas::{Canvas, Column, QUIET, count, counted, line, rate};
 use super::detail::{Detail, style_of};

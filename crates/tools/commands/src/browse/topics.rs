@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use indicatif::HumanBytes;
+use ottla_cli::output::{Cut, MISSING, TableCell, Tone};
 use ratatui::layout::Rect;
 use tokio::sync::watch;
-use ottla_cli::output::{Cut, MISSING, TableCell, Tone};
 
 use super::canvas::{Canvas, Column, count, rate};
 use super::job::{Context, Job, Wanted, want};

@@ -5,11 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage, Provenance};
 use ottla_log::metadata::loader::{CommittedBatch, MetadataLoader};
 use ottla_log::metadata::record::MetadataRecord;
-use ottla_wire::protocol::batch::BatchView;
 use ottla_log::raft::quorum_state::QuorumState;
 use ottla_log::raft::snapshot::{Snapshot, SnapshotId};
 use ottla_log::storage::check::{CheckedLog, Finding, Repair};
@@ -17,6 +15,8 @@ use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::inspect::LogFile;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
 use ottla_log::storage::{fs, partition_metadata};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::BatchView;
 
 /// Checks the directory of the metadata log, and compares its contents with `logs` and with
 /// `missing`, the partitions that have no log. Notes which logs are compacted or tiered.

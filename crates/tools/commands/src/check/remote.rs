@@ -7,17 +7,17 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::Arc;
 
-use ottla_wire::internal::Collect;
 use indicatif::ProgressBar;
-use ottla_record_tools::remote_options::{Remote, explained, no_segments};
-use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
-use ottla_wire::common::inert;
-use serde_json::{Value, json};
-use tokio::sync::Semaphore;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::{Session, runtime};
+use ottla_record_tools::remote_options::{Remote, explained, no_segments};
+use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
+use ottla_wire::common::inert;
+use ottla_wire::internal::Collect;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
 const CONCURRENT_SEGMENTS: usize = 8;
 

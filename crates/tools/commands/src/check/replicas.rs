@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::common::uuid::Uuid;
 use ottla_log::storage::check::CheckedLog;
 use ottla_log::storage::check::replicas::{Difference, Replica, compare as compare_replicas};
 use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::partition_metadata;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 
 /// The result of comparing nodes.
 pub(super) struct Comparison {

@@ -3,11 +3,11 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use serde_json::{Value, json};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_log::storage::check::replicas::Difference;
 use ottla_log::storage::check::{CheckedLog, Counts, Finding, Repair};
+use serde_json::{Value, json};
 
 use super::replicas::Comparison;
 

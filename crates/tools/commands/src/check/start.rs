@@ -5,13 +5,13 @@
 
 use std::io::Write;
 
-use serde_json::{Value, json};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_log::internal::{StartCheck, StartFinding};
 use ottla_wire::common::inert;
+use serde_json::{Value, json};
 
 /// Checks the start of a node, given its properties file and the values of `--override`.
 pub(crate) type CheckStart = fn(&str, &[&str]) -> StartCheck;

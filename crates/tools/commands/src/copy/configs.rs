@@ -1,13 +1,10 @@
 //! Decides which configs the target of a copy gets, and which of its configs would harm the records.
 
-use std::collections::BTreeMap;
-
-use ottla_record_tools::relay::Description;
-use ottla_wire::internal::{Collect, validation_configs};
-use ottla_client::admin::{ConfigEntry, ConfigSource};
+use ottla_admin_tools::config_values::{Configs, own_values, values};
 use ottla_cli::time;
-
-pub(crate) type Configs = BTreeMap<String, String>;
+use ottla_client::admin::ConfigEntry;
+use ottla_record_tools::relay::Description;
+use ottla_wire::internal::validation_configs;
 
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 /// The configs that decide which records a topic accepts and keeps. The copy gets the source's
@@ -21,16 +18,6 @@ const INHERITED: [&str; 7] = [
     "retention.bytes",
     "retention.ms",
 ];
-
-pub(crate) fn values(entries: &[ConfigEntry]) -> Configs {
-    entries.iter().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
-}
-
-/// Returns the configs that are set on the topic itself.
-pub(crate) fn own_values(entries: &[ConfigEntry]) -> Configs {
-    let own = entries.iter().filter(|entry| entry.source == ConfigSource::DynamicTopicConfig);
-    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
-}
 
 pub(super) fn describe(entries: &[ConfigEntry], description: &mut Description) {
     description.configs = own_values(entries);

@@ -5,14 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_record_tools::relay::{GroupOffset, GroupOffsets, Notes, Topic, TopicSink};
-use ottla_wire::internal::Collect;
+use ottla_admin_tools::group_tools::other_group::{Offsets, complete};
+use ottla_admin_tools::group_tools::stop_members;
+use ottla_cli::exit::{Failure, one_line};
 use ottla_client::admin::{Admin, GroupType, ListGroupsFilter, OffsetAndMetadata};
 use ottla_client::internal::offsets_of_groups;
-use ottla_cli::exit::{Failure, one_line};
-
-use crate::group_tools::other_group::{Offsets, complete};
-use crate::group_tools::stop_members;
+use ottla_record_tools::relay::{GroupOffset, GroupOffsets, Notes, Topic, TopicSink};
+use ottla_wire::internal::Collect;
 
 /// Why groups get no offsets, by group.
 pub(super) type Skipped = BTreeMap<String, String>;

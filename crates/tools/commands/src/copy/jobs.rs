@@ -4,18 +4,18 @@ use std::io::Write;
 
 use anyhow::Context;
 use indicatif::HumanBytes;
-use ottla_record_tools::relay::{FileSink, Tally};
-use serde_json::{Value, json};
+use ottla_admin_tools::counts::{counted, counted_with_commas};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
+use ottla_record_tools::relay::{FileSink, Tally};
+use serde_json::{Value, json};
 
 use super::origin::Origin;
 use super::plan::Plan;
 use super::running::{LateSignals, Outcome};
 use super::{to_file, to_topic};
-use crate::counts::{counted, counted_with_commas};
 
 /// The copy of one topic, which is planned and has changed nothing yet.
 pub(super) struct Job {

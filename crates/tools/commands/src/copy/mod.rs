@@ -26,10 +26,10 @@ mod to_topic;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use ottla_record_tools::relay::Period;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::{Session, runtime};
+use ottla_record_tools::relay::Period;
 
 use groups::SourceGroups;
 use jobs::{Destination, Job};

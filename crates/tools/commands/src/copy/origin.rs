@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ottla_admin_tools::counts::{counted, counted_with_commas};
+use ottla_admin_tools::group_tools::partitions::no_such_topic;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Failure, one_line};
+use ottla_cli::session::Session;
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_record_tools::relay::archive::Archive;
 use ottla_record_tools::relay::{Description, Extent, Period, Source, Topic, gap};
-use serde_json::{Value, json};
-use ottla_cli::args::Options;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_wire::common::topic_name;
-use ottla_cli::exit::{Failure, one_line};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_cli::session::Session;
+use serde_json::{Value, json};
 
 use super::configs;
 use super::groups::SourceGroups;
 use super::plan::Plan;
 use super::sides::Side;
-use crate::counts::{counted, counted_with_commas};
-use crate::group_tools::partitions::no_such_topic;
 
 pub(super) struct Origin {
     pub(super) description: Description,
@@ -195,7 +195,7 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
         let largest = sizes.entry(partition).or_default();
         *largest = replica.size.max(*largest);
     }
-    crate::tiered::add_remote_bytes(&topic.admin, &mut sizes).await;
+    ottla_admin_tools::tiered::add_remote_bytes(&topic.admin, &mut sizes).await;
     for (partition, size) in sizes {
         if let Some(extent) = description.partitions.get_mut(partition.partition as usize).filter(|_| partition.topic == topic.name) {
             extent.bytes = size.try_into().ok();

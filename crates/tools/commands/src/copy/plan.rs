@@ -4,16 +4,16 @@ use std::io::Write;
 use std::ops::Range;
 
 use indicatif::{HumanBytes, HumanCount};
-use ottla_record_tools::relay::{GroupOffsets, Period, Tally};
-use serde_json::{Value, json};
+use ottla_admin_tools::config_values::Configs;
+use ottla_admin_tools::counts::{counted, counted_with_commas};
 use ottla_cli::args::listed;
 use ottla_cli::output::{Format, Tone, paint, printable, wrapped};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
+use ottla_record_tools::relay::{GroupOffsets, Period, Tally};
+use serde_json::{Value, json};
 
-use super::configs::Configs;
 use super::groups::Skipped;
-use crate::counts::{counted, counted_with_commas};
 
 /// The most groups that the plan names for people.
 const NAMED_GROUPS: usize = 10;

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use ottla_record_tools::relay::TopicSink;
+use ottla_admin_tools::group_status::GroupStatus;
 use ottla_cli::args::listed;
 use ottla_client::internal::lag::{LogOffsets, NextRecord, Position, Scanner};
+use ottla_record_tools::relay::TopicSink;
 
 use super::origin::Origin;
-use crate::group_status::GroupStatus;
 
 const NAMED_GROUPS: usize = 5;
 const MAX_LOOKUP_BYTES: usize = 16 << 20;

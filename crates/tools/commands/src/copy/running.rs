@@ -5,10 +5,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
-use ottla_record_tools::relay::{Patience, Sink, Source, Tally, pump};
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
+use ottla_record_tools::relay::{Patience, Sink, Source, Tally, pump};
 
 use super::plan::Plan;
 

@@ -5,14 +5,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use ottla_tiered_storage::records::is_own_topic;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use ottla_cli::args::Options;
-use ottla_client::admin::Admin;
-use ottla_wire::common::pattern::{Pattern, PatternError};
-use ottla_wire::common::topic_name;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
+use ottla_client::admin::Admin;
+use ottla_tiered_storage::records::is_own_topic;
+use ottla_wire::common::pattern::{Pattern, PatternError};
+use ottla_wire::common::topic_name;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// What the name of each file in a folder has after its topic.
 const SUFFIX: &str = ".ottla";

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use anyhow::Context;
-use ottla_cli::lost_brokers::Printing;
-use ottla_cli::profile;
-use ottla_record_tools::relay::{Description, Topic};
 use ottla_cli::args::Options;
-use ottla_client::admin::{Admin, ConfigEntry, ConfigResource};
-use ottla_client::{ClientConfig, ClientError, ClientKind};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::Usage;
-use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_cli::lost_brokers::Printing;
+use ottla_cli::profile;
 use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, ConfigEntry, ConfigResource};
+use ottla_client::{ClientConfig, ClientError, ClientKind};
+use ottla_record_tools::relay::{Description, Topic};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::options::OTHER_CLUSTER;
 

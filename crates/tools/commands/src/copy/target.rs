@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
-use ottla_record_tools::relay::{Description, Notes, Patience, Topic, TopicSink};
-use ottla_wire::internal::Collect;
+use ottla_admin_tools::config_values::Configs;
+use ottla_cli::exit::Failure;
 use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, CreatedTopic, NewTopic};
 use ottla_client::{ApiError, ClientError};
-use ottla_cli::exit::Failure;
+use ottla_record_tools::relay::{Description, Notes, Patience, Topic, TopicSink};
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_wire::protocol::messages::{DescribeConfigsRequest, InitProducerIdRequest};
 
-use super::configs::{self, Configs};
+use super::configs;
 use super::sides::Side;
 
 /// A topic that does not exist yet, and that the cluster has agreed to.
@@ -41,7 +42,7 @@ impl Draft {
         let values = |created: CreatedTopic| {
             let unknown = Failure::new(format!("the cluster does not say which configs topic '{name}' would have"));
             let unknown = unknown.advise("that needs Kafka 2.4, and the right to describe its configs");
-            created.configs.as_deref().map(configs::values).filter(|values| !values.is_empty()).ok_or(unknown)
+            created.configs.as_deref().map(ottla_admin_tools::config_values::values).filter(|values| !values.is_empty()).ok_or(unknown)
         };
         let num_partitions = Some(source.partitions.len().try_into()?);
         let mut topic = NewTopic { name: name.to_owned(), num_partitions, replication_factor: replicas, ..NewTopic::default() };

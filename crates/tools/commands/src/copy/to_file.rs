@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use anyhow::Context;
-use ottla_record_tools::relay::{Extent, FileSink, Patience, Sink};
-use serde_json::json;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
+use ottla_record_tools::relay::{Extent, FileSink, Patience, Sink};
+use serde_json::json;
 
 use super::origin::Origin;
 use super::plan::Plan;

@@ -2,16 +2,16 @@
 
 use std::io::Write;
 
-use serde_json::json;
+use ottla_admin_tools::counts::counted;
+use ottla_admin_tools::group_tools::other_group::{self, all_offsets};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Cut, Format, Table, TableCell, number, or_missing, print_json, printable, text};
 use ottla_cli::session::Session;
+use serde_json::json;
 
 use super::groups;
 use super::sides::Side;
-use crate::counts::counted;
-use crate::group_tools::other_group::{self, all_offsets};
 
 pub(super) async fn copy(
     session: &mut Session,

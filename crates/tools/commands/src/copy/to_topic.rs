@@ -4,15 +4,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use ottla_record_tools::relay::{Description, Journal, Notes, Patience, Sink, Topic, TopicSink, Writing};
-use serde_json::json;
+use ottla_admin_tools::config_values::Configs;
+use ottla_admin_tools::counts::counted;
 use ottla_cli::args::{Options, listed};
-use ottla_client::admin::IsolationLevel;
-use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
+use ottla_client::admin::IsolationLevel;
+use ottla_record_tools::relay::{Description, Journal, Notes, Patience, Sink, Topic, TopicSink, Writing};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use serde_json::json;
 
-use super::configs::{self, Configs, TIMESTAMP_TYPE};
+use super::configs::{self, TIMESTAMP_TYPE};
 use super::groups;
 use super::origin::Origin;
 use super::plan::Plan;
@@ -20,7 +22,6 @@ use super::renumbering;
 use super::running::{self, LateSignals, Outcome};
 use super::sides::Side;
 use super::target::{self, Draft};
-use crate::counts::counted;
 
 enum State {
     Missing(Draft),
@@ -111,7 +112,7 @@ impl Target {
                 .into());
         }
         let entries = side.configs(name).await?;
-        let (values, own) = (configs::values(&entries), configs::own_values(&entries));
+        let (values, own) = (ottla_admin_tools::config_values::values(&entries), ottla_admin_tools::config_values::own_values(&entries));
         let journal = Journal::open(&journal_path(dir, source, &found))?;
         let is_changed = |name: &String| journal.as_ref().is_some_and(|journal| journal.notes().changed_configs.contains_key(name));
         if let Some((config, _)) = given.iter().find(|(name, value)| values.get(*name) != Some(value) && !is_changed(name)) {

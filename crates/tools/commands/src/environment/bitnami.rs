@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Error, bail};
+use ottla_cli::session::Session;
 use ottla_log::metadata::config::container::{ACCOUNTS, Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
 use ottla_log::metadata::config::variables::{self, CLUSTER_ID};
-use ottla_cli::session::Session;
 
 use super::Properties;
 use super::names::Listener;

@@ -1,9 +1,9 @@
 //! Tells from what the user has set whether a container is one of several.
 
 use anyhow::bail;
+use ottla_cli::session::Session;
 use ottla_log::metadata::config;
 use ottla_log::metadata::config::container::{INITIAL_CONTROLLERS, Variables, brokers_asked_for};
-use ottla_cli::session::Session;
 
 use super::Properties;
 

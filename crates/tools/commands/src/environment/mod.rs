@@ -20,13 +20,13 @@ use std::path::Path;
 
 use anyhow::{Context, Error, bail};
 use clap::{Arg, Command, ValueHint};
-use ottla_wire::internal::Collect;
 use ottla_cli::connect;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
-use ottla_wire::common::{config_providers, properties};
 use ottla_log::metadata::config::container::Variables;
 use ottla_log::metadata::config::variables;
+use ottla_wire::common::{config_providers, properties};
+use ottla_wire::internal::Collect;
 
 type Properties = BTreeMap<String, String>;
 

@@ -2,9 +2,9 @@
 //! underscore where the property has a dot, so `KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH` reads as
 //! if it were for a listener called `sasl`.
 
-use ottla_wire::internal::SharedSort;
 use anyhow::Context;
 use ottla_log::metadata::config::variables;
+use ottla_wire::internal::SharedSort;
 
 use super::Properties;
 

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use ottla_log::storage::meta_properties::META_PROPERTIES;
-use ottla_log::metadata::config::directory_names;
 use ottla_cli::session::Session;
+use ottla_log::metadata::config::directory_names;
+use ottla_log::storage::meta_properties::META_PROPERTIES;
 
 use super::Properties;
 

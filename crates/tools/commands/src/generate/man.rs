@@ -3,7 +3,7 @@
 use clap::Command;
 use clap_mangen::Man;
 use ottla_cli::examples;
-use ottla_cli::help::{Page, KAFKA_VERSION};
+use ottla_cli::help::{KAFKA_VERSION, Page};
 
 use crate::short::SHORT_COMMANDS;
 use crate::{OwnCommand, TOOLS};

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use indicatif::HumanBytes;
+use ottla_admin_tools::moves::disks::counted_size;
 use ottla_balance::{Cluster, Directory, Measure, Name, Partition, Plan, Reason, Scope, Stored};
 use serde_json::Value;
 
 use super::facts::{Broker, Disk, Facts};
 use super::report::{BALANCE, Check, Items, Status};
-use crate::moves::disks::counted_size;
 
 const REBALANCE: &str = "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
 const OF_BALANCER: &str = "'ottla cluster balancer status' says when the balancer mends that, or why not";

@@ -1,11 +1,11 @@
 //! Judges how far the bucket and the backup in it are behind, and why.
 
 use indicatif::HumanBytes;
+use ottla_admin_tools::counts::{counted, counted_with_commas};
 use ottla_tiered_storage::report::PartitionReport;
 
 use super::facts::{Broker, Facts, Upload};
 use super::report::{Check, Items, Status};
-use crate::counts::{counted, counted_with_commas};
 
 /// A segment that has waited this long is late, and so is a backup this long after its time.
 const LATE_MS: u64 = 300_000;

@@ -3,10 +3,11 @@
 //! Trouble that the stop would not make worse is not a reason against it. Otherwise nobody could
 //! restart the node that causes the trouble.
 
+use ottla_admin_tools::counts::counted;
+
 use super::facts::{Broker, Facts, Quorum};
 use super::judge::require_leader;
 use super::report::{Check, Items, Report, Status};
-use crate::counts::counted;
 
 pub(super) fn judge(facts: &Facts, node: i32) -> Report {
     let is_unknown = !facts.brokers.contains_key(&node) && matches!(&facts.quorum, Quorum::Led(it) if it.log_end_offset(node).is_none());

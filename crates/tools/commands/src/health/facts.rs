@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::internal::damage::report::DamageReport;
-use ottla_tiered_storage::report::TierReport;
 use ottla_security::tls::CertificateInfo;
-use ottla_wire::internal::service_report::ServiceReport;
-use serde_json::Value;
+use ottla_tiered_storage::report::TierReport;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::service_report::ServiceReport;
 use ottla_wire::protocol::messages::describe_log_dirs_response::DescribeLogDirsTopic;
 use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
+use serde_json::Value;
 
 /// A voter that has not fetched for this long counts as dead. It is the default of
 /// `controller.quorum.fetch.timeout.ms`; a voter that runs fetches at least every 500 ms.

@@ -7,32 +7,35 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_admin_tools::moves::balancer_status;
 use ottla_cli::advertised;
-use ottla_log::internal::damage::report::{self, DamageReport};
-use ottla_tiered_storage::records::METADATA_TOPIC;
-use ottla_tiered_storage::report::TierReport;
-use ottla_security::tls::{CertificateInfo, ClientTls};
-use ottla_security::transport::TlsStream;
-use ottla_wire::internal::Collect;
-use ottla_wire::internal::service_report::{self, ServiceReport};
-use serde_json::Value;
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
+use ottla_cli::exit::Failure;
 use ottla_client::conn::{AuthenticationError, Connection, ConnectionOptions, Credentials, RequestError};
 use ottla_client::{ClientConfig, ClientError, Cluster};
+use ottla_log::internal::damage::report::{self, DamageReport};
+use ottla_security::tls::{CertificateInfo, ClientTls};
+use ottla_security::transport::TlsStream;
+use ottla_tiered_storage::records::METADATA_TOPIC;
+use ottla_tiered_storage::report::TierReport;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_cli::exit::Failure;
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::service_report::{self, ServiceReport};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_wire::protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse};
+use ottla_wire::protocol::messages::{
+    DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, ListPartitionReassignmentsRequest, MetadataRequest,
+    MetadataResponse,
+};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 
 use super::facts::{Adding, Broker, Disk, Facts, Gap, Known, Quorum, Topic, Unreachable};
 use super::request::{BATCH, LACKS_RIGHT, UNUSED_NAME, accepted, ask, topic_configs};
 use super::{hanging, uploads};
-use crate::moves::balancer_status;
 
 const CLIENT_ID: &str = "ottla-health";
 const DESCRIBE_CLUSTER: &str = "Describe on the cluster";

@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
-use tokio::task::JoinSet;
 use ottla_client::admin::IsolationLevel;
 use ottla_client::conn::Connection;
 use ottla_wire::common::topic_name::TRANSACTION_STATE;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_producers_request::TopicRequest;
 use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListOffsetsRequest, ListTransactionsRequest};
+use tokio::task::JoinSet;
 
 use super::facts::{Broker, Facts, Gap, Known};
 use super::request::{BATCH, UNUSED_NAME, accepted, ask};

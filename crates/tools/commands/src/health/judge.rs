@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use indicatif::HumanBytes;
-use ottla_tiered_storage::records::{METADATA_TOPIC, OWNER_TOPIC};
-use ottla_wire::internal::service_report::{ServiceReport, State};
-use ottla_wire::common::topic_name;
+use ottla_admin_tools::counts::counted;
 use ottla_cli::exit::excerpt;
 use ottla_cli::time::utc_text;
+use ottla_tiered_storage::records::{METADATA_TOPIC, OWNER_TOPIC};
+use ottla_wire::common::topic_name;
+use ottla_wire::internal::service_report::{ServiceReport, State};
 
 use super::facts::{Broker, Facts, Gap, Quorum, Unreachable};
 use super::report::{Check, Items, Report, Status};
-use crate::counts::counted;
 
 /// A disk that is this full gets a warning.
 const NEARLY_FULL_PERCENT: i128 = 90;

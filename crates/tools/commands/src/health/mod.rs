@@ -25,16 +25,16 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Command;
-use tokio::time::{Instant, sleep, sleep_until};
+pub(crate) use hanging::OLD_AFTER_MS;
 use ottla_cli::args::{self, Options, connection_args, flag, optional_value, value};
-use ottla_client::ClientConfig;
 use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{connect, time};
-pub(crate) use hanging::OLD_AFTER_MS;
+use ottla_client::ClientConfig;
 use report::{Report, Status};
 pub(crate) use request::LACKS_RIGHT;
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// How long a node may take for an answer, unless `--timeout` says otherwise.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);

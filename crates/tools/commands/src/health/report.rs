@@ -2,11 +2,11 @@
 
 use std::fmt::{self, Display};
 
-use serde_json::{Value, json};
+use ottla_admin_tools::counts::counted;
 use ottla_cli::exit::excerpt;
+use serde_json::{Value, json};
 
 use super::facts::Gap;
-use crate::counts::counted;
 
 /// How many items of a finding the JSON names.
 const KEPT_ITEMS: usize = 100;

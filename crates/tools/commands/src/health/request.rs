@@ -1,8 +1,8 @@
 //! Sends one request without retries, and turns its failure into the reason why something is not
 //! checked. The admin client would retry until its time is over, and so hide what is wrong.
 
-use ottla_wire::internal::Collect;
 use ottla_client::conn::Connection;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::DescribeConfigsRequest;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::SharedSort;
-use tokio::task::JoinSet;
 use ottla_client::conn::Connection;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::ListOffsetsRequest;
 use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use tokio::task::JoinSet;
 
 use super::facts::{Facts, Gap, Known, Upload};
 use super::request::{BATCH, accepted, ask, topic_configs};

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use ottla_cli::session::Session;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::inert;
-use ottla_cli::session::Session;
 
 /// The longest wait for a cluster whose recent names are known.
 const BRIEFLY: Duration = Duration::from_millis(500);

@@ -5,15 +5,16 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, Command};
+use ottla_admin_tools::{configs, run_class};
+use ottla_cli::args;
 use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
-use ottla_cli::args;
 
 use super::cluster::Address;
 use super::kinds::{self, Kind};
 use super::sentences;
 use crate::short::{self, Short};
-use crate::{OwnCommand, TOOLS, configs, run_class, schemas};
+use crate::{OwnCommand, TOOLS, schemas};
 
 /// The commands besides the short ones that use the local broker if nothing names a cluster.
 const WITH_LOCAL_BROKER: [&str; 4] = ["browse", "connect", "copy", "health"];

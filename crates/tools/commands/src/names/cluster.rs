@@ -7,16 +7,19 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::ValueHint;
-use ottla_wire::internal::Collect;
+use ottla_admin_tools::group_tools;
 use ottla_cli::args::{self, FORMER_COMMAND_CONFIG, Options};
-use ottla_client::ClientConfig;
-use ottla_client::admin::{AclBindingFilter, Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResource, ConfigResourceType, ListTransactionsFilter};
 use ottla_cli::session::{Session, runtime};
-use ottla_cli::{schema_registry, connect};
+use ottla_cli::{connect, schema_registry};
+use ottla_client::ClientConfig;
+use ottla_client::admin::{
+    AclBindingFilter, Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResource, ConfigResourceType, ListTransactionsFilter,
+};
+use ottla_wire::internal::Collect;
 
 use super::cache::{self, PATIENTLY, within};
 use super::line::UNKNOWN;
-use crate::{group_tools, schemas};
+use crate::schemas;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Names {

@@ -3,9 +3,10 @@
 
 use std::io::Write;
 
-use ottla_wire::internal::SharedSort;
+use ottla_admin_tools::configs;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
+use ottla_wire::internal::SharedSort;
 
 use super::answer::{Answer, Offers};
 use super::cache::can_be_offered;
@@ -14,7 +15,7 @@ use super::cluster::Names;
 use super::kinds::{self, Kind, Pairs};
 use super::line::{Line, Shell};
 use super::offers::{self, SCHEMA_FILES};
-use crate::{OwnCommand, configs};
+use crate::OwnCommand;
 
 pub(super) fn run(session: &mut Session, own: &[OwnCommand], kind: &str, line: &str) -> anyhow::Result<Exit> {
     let line = Line::parse(line, Shell::Bash, session.variables());

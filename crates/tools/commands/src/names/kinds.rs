@@ -5,11 +5,11 @@
 //! argument that [`of`] does not know.
 
 use clap::{Arg, ValueHint};
+use ottla_admin_tools::group_tools;
 use ottla_client::ClientKind;
 use ottla_record_tools::console_producer::QUICKSTARTS;
 
 use super::cluster::Names;
-use crate::group_tools;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {

@@ -24,16 +24,16 @@ use std::ffi::OsString;
 use std::io::Write;
 
 use clap::{Arg, Command};
+use ottla_cli::args;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::Session;
-use ottla_cli::args;
 
+use crate::short::SHORT_COMMANDS;
+use crate::{OwnCommand, TOOLS};
 use answer::{Answer, Offer, Offers};
 use call::Call;
 use kinds::Kind;
 use line::{End, Line, Shell, UNKNOWN};
-use crate::short::SHORT_COMMANDS;
-use crate::{OwnCommand, TOOLS};
 
 pub(super) fn run(session: &mut Session, args: &[OsString], own: &[OwnCommand]) -> anyhow::Result<Exit> {
     let words: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();

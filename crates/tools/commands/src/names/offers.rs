@@ -4,18 +4,19 @@ use std::fs;
 use std::path::Path;
 
 use clap::Arg;
+use ottla_admin_tools::{acls, configs, get_offsets, run_class};
 use ottla_cli::profile::{self, Profiles};
-use ottla_record_tools::console_consumer::{deserializer, formatter};
-use ottla_log::metadata::features::MetadataVersion;
 use ottla_cli::session::Session;
-use ottla_wire::internal::{SharedSort, Collect};
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_record_tools::console_consumer::{deserializer, formatter};
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::answer::{Answer, Offer, Offers};
 use super::call::Call;
 use super::cluster::{self, Names};
 use super::kinds::{self, Kind, Pairs};
 use super::properties;
-use crate::{acls, configs, get_offsets, run_class, schemas, short};
+use crate::{schemas, short};
 
 /// Returns the answer for a value that is a list, of which only the last item is completed.
 pub(super) fn in_list<'a>(session: &Session, call: &Call, kind: Kind, arg: Option<&Arg>, value: &'a str) -> Option<Answer<'a>> {

@@ -1,14 +1,14 @@
 //! Completes `NAME=VALUE`: first the name, and after the `=` the values, if there are only a few.
 
-use ottla_record_tools::console_consumer::{deserializer, formatter};
-use ottla_record_tools::console_producer::READER_PROPERTIES;
+use ottla_admin_tools::{client_metrics, configs};
+use ottla_client as client;
 use ottla_log::metadata::config::{self, ConfigType, Definition, Validator, documentation};
 use ottla_log::metadata::features::{FEATURES, METADATA_VERSION, MetadataVersion};
-use ottla_client as client;
+use ottla_record_tools::console_consumer::{deserializer, formatter};
+use ottla_record_tools::console_producer::READER_PROPERTIES;
 
 use super::answer::Offer;
 use super::kinds::Pairs;
-use crate::{client_metrics, configs};
 
 const BOOLEANS: &[&str] = &["true", "false"];
 const DESERIALIZERS: [&str; 3] = ["key.deserializer", "value.deserializer", "headers.deserializer"];

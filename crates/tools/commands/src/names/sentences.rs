@@ -1,9 +1,10 @@
 //! Says which operand comes next in a short command, such as `ottla configs set topic orders`.
 
+use ottla_admin_tools::configs::TYPE_FLAGS;
+use ottla_admin_tools::group_tools;
+
 use super::cluster::Names;
 use super::kinds::{Kind, Pairs};
-use crate::configs::TYPE_FLAGS;
-use crate::group_tools;
 use crate::short::{self, RESOURCE_TYPES, Short, resource_type};
 
 /// Returns the kind of the operand after `words`, and whether it is a list. Adds the flags for which

@@ -5,9 +5,9 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::Context;
-use ottla_wire::common::inert::shell_word;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
+use ottla_wire::common::inert::shell_word;
 
 use super::{Broker, Step, perform, show, start, tool, typed, wrapped};
 

@@ -19,10 +19,10 @@ use std::process::{Child, ChildStdout, Command as Process, Stdio};
 
 use anyhow::{Context, bail};
 use clap::{Arg, Command};
-use ottla_wire::common::inert::shell_word;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Tone, paint};
 use ottla_cli::session::Session;
+use ottla_wire::common::inert::shell_word;
 
 /// A command of the tour.
 struct Step {

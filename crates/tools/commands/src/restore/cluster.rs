@@ -2,24 +2,24 @@
 
 use std::path::PathBuf;
 
+use ottla_admin_tools::counts::counted;
+use ottla_admin_tools::storage::scram;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::time::utc_text;
+use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::install::{self, Claim, Found};
 use ottla_tiered_storage::backup::plan::{Plan, Request};
 use ottla_tiered_storage::backup::unknown::AddedTopic;
-use ottla_cli::args::Options;
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::inert::shell_word;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_cli::exit::{Exit, Failure, Usage};
-use ottla_log::metadata::record::VersionedRecord;
-use ottla_cli::session::Session;
-use ottla_cli::time::utc_text;
 
 use super::nodes::Target;
 use super::report::Report;
-use crate::counts::counted;
-use crate::storage::scram;
 
 const OLD_AFTER_MS: i64 = 24 * 3_600_000;
 const OF_EARLIER_RELEASE: &str = "this restore was started by an older release, which did not save the retention settings; start the brokers with the original \

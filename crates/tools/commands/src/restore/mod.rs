@@ -12,15 +12,14 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use clap::{Command, ValueHint};
-use ottla_record_tools::remote_options::Remote;
-use ottla_tiered_storage::backup::Store;
-use ottla_tiered_storage::backup::partition::Reading;
+use ottla_admin_tools::storage::config::read_properties;
 use ottla_cli::args::{self, Options, connection_args, file, flag, value};
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::{Session, runtime};
-
-use crate::storage::config::read_properties;
+use ottla_record_tools::remote_options::Remote;
+use ottla_tiered_storage::backup::Store;
+use ottla_tiered_storage::backup::partition::Reading;
 
 /// The options that only the restore of a whole cluster has.
 const OF_CLUSTER: [&str; 11] = [

@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use ottla_tiered_storage::backup::install::{Node, Quorum};
+use ottla_admin_tools::storage::config::NodeConfig;
+use ottla_admin_tools::storage::format::voters;
 use ottla_cli::args::Options;
-use ottla_wire::common::random::Random;
-use ottla_wire::common::uuid::Uuid;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
-
-use crate::storage::config::NodeConfig;
-use crate::storage::format::voters;
+use ottla_tiered_storage::backup::install::{Node, Quorum};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
 
 /// As many as `ottla serve --nodes` starts.
 const MAX_NODES: i32 = 9;

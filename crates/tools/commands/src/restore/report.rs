@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use ottla_wire::internal::Collect;
+use ottla_admin_tools::counts::counted;
+use ottla_cli::exit::Exit;
+use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable, text};
+use ottla_cli::session::Session;
+use ottla_cli::time::utc_text;
 use ottla_tiered_storage::backup::cluster::Backup;
 use ottla_tiered_storage::backup::partition::RestoredPartition;
 use ottla_tiered_storage::backup::plan::Plan;
@@ -11,14 +15,9 @@ use ottla_tiered_storage::backup::sources::{Connector, SourceOffset};
 use ottla_tiered_storage::backup::topic::TopicPlan;
 use ottla_tiered_storage::backup::torn::Torn;
 use ottla_tiered_storage::backup::unknown::UnknownTopic;
-use serde_json::{Value, json};
 use ottla_wire::common::topic_name;
-use ottla_cli::exit::Exit;
-use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable, text};
-use ottla_cli::session::Session;
-use ottla_cli::time::utc_text;
-
-use crate::counts::counted;
+use ottla_wire::internal::Collect;
+use serde_json::{Value, json};
 
 const OF_UNKNOWN_TOPICS: &str = "the unknown topics are left out, and stay in the bucket; they were created or tiered after the last backup \
                                  of the metadata, or deleted long before. To bring one back, restore with --add-topic ID[=NAME]";

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::session::Session;
+use ottla_cli::time::utc_text;
+use ottla_client::admin::{Admin, NewTopic, OffsetAndMetadata};
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{Backup, DeletedTopic};
 use ottla_tiered_storage::backup::topic::{Commit, Prepare, Progress, TopicPlan};
-use ottla_cli::args::Options;
-use ottla_client::admin::{Admin, NewTopic, OffsetAndMetadata};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::placement::{UsableBroker, place};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name;
-use ottla_cli::exit::{Exit, Failure};
+use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, MetadataRequest};
-use ottla_cli::session::Session;
-use ottla_cli::time::utc_text;
-use ottla_wire::internal::{Collect, SharedSort};
 
 use super::report::Report;
 

@@ -1,11 +1,11 @@
 //! `ottla schemas check FILE --against EARLIER` compares files without a registry.
 
-use ottla_cli::schema_registry;
-use ottla_schema::compatibility::Policy;
-use ottla_serdes::internal::{SchemaFile, SharedFile, Side};
 use ottla_cli::args::{Options, listed};
 use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::schema_registry;
 use ottla_cli::session::Session;
+use ottla_schema::compatibility::Policy;
+use ottla_serdes::internal::{SchemaFile, SharedFile, Side};
 
 use super::assessment::{Assessment, Verdict};
 use super::breaks::{self, Named};

@@ -1,10 +1,10 @@
 //! Finds out, without a change, whether a registry would take a file as the next version of a
 //! subject. The registry gives the verdict, and the local rules explain it.
 
+use ottla_cli::exit::Failure;
 use ottla_schema::compatibility::{Level, Policy};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{self as serdes, LocalSchema, Publication, Registry, SchemaText, Version};
-use ottla_cli::exit::Failure;
 
 use super::breaks::{self, Break, Named};
 use super::file::{self, InvalidFile};

@@ -2,11 +2,11 @@
 
 use std::io::{self, Write};
 
+use ottla_cli::output::{Tone, paint, printable};
+use ottla_cli::session::Session;
 use ottla_schema::compatibility::{Level, Policy};
 use ottla_schema::{Incompatibility, Schema, SchemaError};
 use serde_json::{Value, json};
-use ottla_cli::output::{Tone, paint, printable};
-use ottla_cli::session::Session;
 
 /// A schema and its name in a sentence, such as `version 2` or `order.avsc`.
 #[derive(Clone, Copy)]

@@ -3,12 +3,12 @@
 
 use std::io::{self, Write};
 
-use ottla_serdes::internal::Registry;
-use serde_json::json;
 use ottla_cli::args::{Options, listed};
 use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
 use ottla_cli::output::{Format, Tone, paint, print_json, printable};
 use ottla_cli::session::Session;
+use ottla_serdes::internal::Registry;
+use serde_json::json;
 
 use super::assessment::{Assessment, Candidate, Verdict};
 use super::breaks::{self, Named};

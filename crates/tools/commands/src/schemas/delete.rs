@@ -5,12 +5,12 @@
 
 use std::io::Write;
 
-use ottla_serdes::internal::{Registry, Version};
-use serde_json::{Value, json};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, or_missing, print_json, printable};
 use ottla_cli::session::Session;
+use ottla_serdes::internal::{Registry, Version};
+use serde_json::{Value, json};
 
 use super::options;
 use super::registry::{existing_numbers, fetch, named, numbers, offered};

@@ -5,15 +5,15 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, Tone, paint, print_json, printable};
+use ottla_cli::session::Session;
 use ottla_schema::Schema;
 use ottla_schema::compatibility::Level;
 use ottla_serdes::internal::{Reference, Registry};
 use serde_json::json;
 use similar::{ChangeTag, TextDiff};
-use ottla_cli::args::Options;
-use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Format, Tone, paint, print_json, printable};
-use ottla_cli::session::Session;
 
 use super::breaks::{self, Named};
 use super::{assessment, file, options, registry};

@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_schema::names::{in_context_of, is_context, is_reserved};
-use ottla_schema::{SchemaType, Strictness};
-use ottla_serdes::internal::{LocalSchema, Reference, Registry, SchemaFile, Version};
 use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
+use ottla_schema::names::{in_context_of, is_context, is_reserved};
+use ottla_schema::{SchemaType, Strictness};
+use ottla_serdes::internal::{LocalSchema, Reference, Registry, SchemaFile, Version};
 
 use super::{options, registry};
 

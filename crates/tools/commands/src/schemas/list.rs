@@ -3,14 +3,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io::Write;
 
-use ottla_wire::internal::Collect;
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
-use serde_json::{Value, json};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, or_missing, print_json, printable, text};
 use ottla_cli::session::Session;
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
+use ottla_wire::internal::Collect;
+use serde_json::{Value, json};
 
 use super::registry::{existing_numbers, found, numbers, offered, summary};
 

@@ -24,11 +24,11 @@ mod warnings;
 
 use std::ffi::OsString;
 
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::Registry;
 use ottla_cli::args::{self, Options};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::{Session, runtime};
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::Registry;
 
 pub(super) use options::{ACTIONS, command};
 pub(super) use registry::find as find_registry;

@@ -1,11 +1,11 @@
 //! The actions of `ottla schemas`, with their operands and flags.
 
 use clap::{Arg, Command, ValueHint};
+use ottla_cli::args::{self, Options, file, flag, value};
+use ottla_cli::exit::Usage;
 use ottla_cli::schema_registry;
 use ottla_schema::compatibility::Level;
 use ottla_serdes::internal::Version;
-use ottla_cli::args::{self, Options, file, flag, value};
-use ottla_cli::exit::Usage;
 use ottla_wire::common::suggest;
 
 pub(crate) struct Action {

@@ -2,13 +2,13 @@
 
 use std::io::Write;
 
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Publication, Registry, has_metadata};
-use serde_json::json;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, or_missing, print_json, printable};
 use ottla_cli::session::Session;
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{Publication, Registry, has_metadata};
+use serde_json::json;
 
 use super::assessment::{Candidate, Verdict};
 use super::breaks::Named;

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::{local_registry, schema_registry};
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{RegisteredSchema, Registry, URL, Version};
-use serde_json::{Value, json};
 use ottla_cli::args::Options;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
+use ottla_cli::{local_registry, schema_registry};
+use ottla_serdes::SerdesError;
+use ottla_serdes::internal::{RegisteredSchema, Registry, URL, Version};
 use ottla_wire::common::suggest;
+use serde_json::{Value, json};
 
 /// Returns the registry, and whether it is the local one because nothing names another.
 pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(Registry, bool)> {

@@ -5,15 +5,15 @@
 
 use std::io::Write;
 
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, Table, TableCell, Tone, print_json, printable, text};
+use ottla_cli::session::Session;
 use ottla_schema::names::{
     DEFAULT_CONTEXT, GLOBAL_CONTEXT, context_of, has_context, is_context, normalize, prefix_of_context, without_context,
 };
 use ottla_serdes::internal::Registry;
 use serde_json::{Value, json};
-use ottla_cli::args::Options;
-use ottla_cli::exit::{Exit, Failure, Usage};
-use ottla_cli::output::{Format, Table, TableCell, Tone, print_json, printable, text};
-use ottla_cli::session::Session;
 
 use super::delete::confirm_destruction;
 use super::options;

@@ -3,13 +3,13 @@
 
 use std::io::Write;
 
-use ottla_schema::identity::Guid;
-use ottla_serdes::internal::{Reference, RegisteredSchema, Registry, Rule, SchemaId, has_metadata};
-use serde_json::{Value, json};
 use ottla_cli::args::{Options, listed};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, Tone, paint, print_json, printable};
 use ottla_cli::session::Session;
+use ottla_schema::identity::Guid;
+use ottla_serdes::internal::{Reference, RegisteredSchema, Registry, Rule, SchemaId, has_metadata};
+use serde_json::{Value, json};
 
 use super::options;
 use super::registry::{fetch, found, offered, summary};

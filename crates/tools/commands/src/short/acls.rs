@@ -1,11 +1,11 @@
 //! `ottla acls`, the short form of `kafka-acls`: who, what, and with which resources.
 
 use clap::Arg;
-use ottla_security::acl::host_text;
-use ottla_security::internal::Network;
 use ottla_cli::args::{flag, listed, value};
 use ottla_cli::exit::Usage;
-use ottla_wire::common::{topic_name, suggest};
+use ottla_security::acl::host_text;
+use ottla_security::internal::Network;
+use ottla_wire::common::{suggest, topic_name};
 
 use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
@@ -35,7 +35,7 @@ pub(super) const LIST: Short = Short {
     verbs: &["list", "ls"],
     about: "List ACLs",
     operands: &[Operand { usage: "[USER]", ..PRINCIPAL }, Operand { usage: "[RESOURCE]...", ..RESOURCES }],
-    tool: &crate::acls::TOOL,
+    tool: &ottla_admin_tools::acls::TOOL,
     action: Some("list"),
     flags: Flags::Only(&["Resources", "principal"]),
     own_flags: || vec![prefixed(), value("principal", "PRINCIPAL", "Filter by principal. May be repeated").help_heading(HEADING)],

@@ -1,12 +1,12 @@
 //! `ottla configs`, the short form of `kafka-configs`.
 
+use ottla_admin_tools::configs::{TYPE_FLAGS, names_of};
 use ottla_cli::exit::Usage;
 use ottla_cli::secret_text;
 use ottla_wire::common::suggest;
 
 use super::definition::{Flags, Names, Operand, Short};
 use super::sentence::Sentence;
-use crate::configs::{TYPE_FLAGS, names_of};
 
 const TYPE: Operand = Operand {
     names: Names::EntityType,
@@ -21,7 +21,7 @@ pub(super) const GET: Short = Short {
     verbs: &["get", "describe", "show", "list", "ls"],
     about: "Show the configs of topics, brokers, groups, users or clients",
     operands: &[TYPE, Operand { usage: "[NAME]...", help: "Entity names [default: all of the type]", ..ENTITY }],
-    tool: &crate::configs::TOOL,
+    tool: &ottla_admin_tools::configs::TOOL,
     action: Some("describe"),
     flags: Flags::Only(&["Entities", "Describe"]),
     own_flags: Vec::new,

@@ -1,10 +1,10 @@
 //! What defines a short command, and the clap definition that follows from it.
 
-use ottla_wire::internal::SharedSort;
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
-use ottla_cli::tool::Tool;
 use ottla_cli::exit::Usage;
+use ottla_cli::tool::Tool;
+use ottla_wire::internal::SharedSort;
 
 use super::sentence::Sentence;
 
@@ -51,7 +51,7 @@ pub(crate) enum Names {
     File,
     /// A consumer group.
     Group,
-    /// A flag of [`crate::configs::TYPE_FLAGS`] without its dashes. No entity follows a type that
+    /// A flag of [`ottla_admin_tools::configs::TYPE_FLAGS`] without its dashes. No entity follows a type that
     /// ends in `-defaults`.
     EntityType,
     /// An entity of the type before it.

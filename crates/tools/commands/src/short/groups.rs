@@ -14,7 +14,7 @@ pub(super) const LIST: Short = Short {
     verbs: &["list", "ls"],
     about: "List groups of all types",
     operands: &[],
-    tool: &crate::groups::TOOL,
+    tool: &ottla_admin_tools::groups::TOOL,
     action: Some("list"),
     flags: Flags::Only(&["Which groups"]),
     own_flags: Vec::new,
@@ -27,7 +27,7 @@ pub(super) const DESCRIBE: Short = Short {
     verbs: &["describe", "show", "get"],
     about: "Show the lag, members or state of consumer groups",
     operands: &[GROUPS],
-    tool: &crate::consumer_groups::TOOL,
+    tool: &ottla_admin_tools::consumer_groups::TOOL,
     action: Some("describe"),
     flags: Flags::Only(&["group", "all-groups", "offsets", "members", "verbose", "watch", "status"]),
     // The tool's flag would take a group after it as its value.

@@ -24,15 +24,15 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 
 use ottla_cli::args::{self, Options};
+use ottla_cli::examples;
 use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::help::{help, version};
 use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
-use ottla_cli::examples;
-use ottla_cli::help::{help, version};
 
+use crate::tool;
 use form::Form;
 use sentence::Sentence;
-use crate::tool;
 
 pub(crate) use acls::{RESOURCE_TYPES, ROLES, resource_type};
 pub(crate) use definition::{Names, Short};

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use ottla_wire::common::topic_name;
 use ottla_cli::exit::Usage;
+use ottla_wire::common::topic_name;
 
 /// The operands that are not translated yet, and the flags so far.
 pub(super) struct Sentence {

@@ -59,9 +59,9 @@ impl Kind {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use ottla_wire::protocol::codec::Message;
     use ottla_wire::protocol::messages::*;
-    use super::*;
 
     fn versioned<M: Message>(number: i16, version: i16, message: &M) -> Bytes {
         [&number.to_be_bytes()[..], &message.to_bytes(version).unwrap()].concat().into()

@@ -3,9 +3,9 @@
 //! Invariant: a record is shown as bytes only for a reason that lies in that record or its schema.
 //! If the registry cannot be asked, reading ends before the record, so a group does not lose it.
 
+use ottla_cli::session::Session;
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Decoded, Decoder, Notice, SchemaId, unknown_fields_notice};
-use ottla_cli::session::Session;
 
 use super::filter::Filter;
 use super::formatter::FormatError;

@@ -4,8 +4,8 @@
 //! match a key that is a number by its digits.
 
 use ottla_cli::args::{Options, value};
-use ottla_wire::common::pattern::Pattern;
 use ottla_cli::exit::Usage;
+use ottla_wire::common::pattern::Pattern;
 
 use super::deserializer::Deserializer;
 use super::formatter::FormatError;
@@ -168,8 +168,8 @@ fn all_hold(conditions: &[Condition], deserializer: Option<Deserializer>, bytes:
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::consumer::{RecordHeader, TimestampType};
     use super::*;
+    use ottla_client::consumer::{RecordHeader, TimestampType};
 
     fn passes(flags: &[&str], deserializers: [Option<Deserializer>; 3], key: Option<&[u8]>) -> bool {
         let words: Vec<String> = flags.iter().map(ToString::to_string).collect();

@@ -14,8 +14,8 @@ use columns::Columns;
 pub(super) use columns::named_deserializers;
 
 use ottla_cli::exit::Usage;
-use ottla_wire::common::suggest;
 use ottla_cli::terminal::own_bytes;
+use ottla_wire::common::suggest;
 
 use super::coordinator_records::Kind;
 use super::deserializer::Deserializer;
@@ -247,8 +247,8 @@ impl Formatter {
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
     use super::*;
+    use ottla_client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
 
     fn record() -> ConsumerRecord {
         let header = |key: &'static str, value: Option<&'static str>| RecordHeader { key: key.into(), value: value.map(Into::into) };

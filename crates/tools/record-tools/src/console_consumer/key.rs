@@ -1,9 +1,9 @@
 //! `--key` finds the records of one key.
 
-use serde_json::Value;
 use ottla_cli::args::Options;
-use ottla_wire::common::inert::shell_word;
 use ottla_cli::exit::Usage;
+use ottla_wire::common::inert::shell_word;
+use serde_json::Value;
 
 use super::deserializer::Deserializer;
 use crate::readable;

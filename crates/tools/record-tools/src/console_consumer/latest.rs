@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use ottla_cli::args::Options;
-use ottla_client::consumer::ConsumerRecord;
-use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
+use ottla_client::consumer::ConsumerRecord;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::progress::record_count;
 use crate::to_print::ToPrint;

@@ -39,7 +39,6 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::Context;
-use ottla_schema::SchemaType;
 use ottla_cli::args::Options;
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Exit, Failure};
@@ -48,6 +47,7 @@ use ottla_cli::signals::end_if_stuck;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::ClientConfig;
 use ottla_client::consumer::Consumer;
+use ottla_schema::SchemaType;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use decoding::Decoding;

@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Command;
-use ottla_schema::SchemaType;
-use ottla_wire::internal::Collect;
 use ottla_cli::args::{self, Options, connection_args, file, flag, value};
-use ottla_client::{ClientConfig, ClientKind};
-use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::common::uuid::Uuid;
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time;
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_schema::SchemaType;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 
 use super::decoding::Decoding;
 use super::filter::{self, Filter};

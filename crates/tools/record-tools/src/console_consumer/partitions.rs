@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
+use ottla_cli::exit::Failure;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::consumer::Consumer;
@@ -12,9 +12,9 @@ use ottla_client::producer::partition_for_key;
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::pattern::{Pattern, PatternError};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_cli::exit::Failure;
+use ottla_wire::common::{suggest, topic_name};
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::common::{topic_name, suggest};
 
 /// How long requests to the other leaders wait for one leader that does not answer.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use tokio::time::Instant;
-use ottla_client::consumer::ConsumerRecord;
 use ottla_cli::session::Session;
+use ottla_client::consumer::ConsumerRecord;
+use tokio::time::Instant;
 
 use super::decoding::Decoding;
 use super::formatter::FormatError;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use ottla_schema::SchemaType;
-use ottla_wire::internal::Collect;
 use ottla_cli::args::Options;
+use ottla_cli::connect;
 use ottla_cli::exit::Usage;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_cli::connect;
+use ottla_schema::SchemaType;
+use ottla_wire::internal::Collect;
 
 use super::decoding::Decoding;
 use super::formatter::{self, Formatter};

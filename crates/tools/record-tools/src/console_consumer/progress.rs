@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
-use tokio::time::Instant;
 use ottla_cli::session::Session;
 use ottla_cli::terminal;
+use tokio::time::Instant;
 
 /// The shortest time between two updates, because more frequent ones only cost time.
 const EVERY: Duration = Duration::from_millis(100);

@@ -14,15 +14,15 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_wire::internal::Collect;
-use tokio::time::Instant;
+use ottla_cli::connect;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::consumer::{Consumer, ConsumerError, ConsumerRecord, LentRecord, RecordHeader};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_cli::connect;
-use ottla_cli::exit::Failure;
-use ottla_cli::session::Session;
+use ottla_wire::internal::Collect;
+use tokio::time::Instant;
 
 use super::decoding::Decoding;
 use super::formatter::FormatError;

@@ -10,11 +10,11 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
-use ottla_wire::internal::SharedSort;
-use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
-use ottla_client::consumer::ConsumerRecord;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
+use ottla_client::consumer::ConsumerRecord;
+use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
+use ottla_wire::internal::SharedSort;
 
 use super::options::{Request, Start};
 use super::printer::Printer;

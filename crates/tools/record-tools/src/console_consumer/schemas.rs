@@ -3,12 +3,12 @@
 //! A file of properties or a profile may name a registry for other programs' sake. Such a registry
 //! never changes an export that is meant to keep the bytes, and never counts in the compatible mode.
 
-use ottla_cli::{local_registry, schema_registry};
-use ottla_schema::{CodecOptions, SchemaType};
-use ottla_serdes::internal::{Decoder, Notices, References, Registry, URL};
 use ottla_cli::args::{Options, value};
 use ottla_cli::exit::{Usage, one_line};
 use ottla_cli::session::{Session, runtime};
+use ottla_cli::{local_registry, schema_registry};
+use ottla_schema::{CodecOptions, SchemaType};
+use ottla_serdes::internal::{Decoder, Notices, References, Registry, URL};
 
 use super::decoding::{Decoding, Tolerance};
 use super::formatter::Formatter;

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use ottla_cli::args::{Options, flag, value};
-use ottla_client::consumer::RecordHeader;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
+use ottla_client::consumer::RecordHeader;
 
 use super::decoding::Decoding;
 use super::deserializer::Deserializer;

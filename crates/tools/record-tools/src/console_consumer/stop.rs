@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use ottla_cli::signals;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use ottla_cli::signals;
 
 /// A second signal within this time counts as part of the first, because `timeout` signals first
 /// its child and then the whole process group.

@@ -9,9 +9,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
 use ottla_client::consumer::{Consumer, ConsumerRecord};
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
 
 use super::decoding::Decoding;
 use super::filter::Filter;
@@ -198,8 +198,8 @@ impl Pass {
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::consumer::TimestampType;
     use super::*;
+    use ottla_client::consumer::TimestampType;
 
     fn record(partition: i32, offset: i64, timestamp: i64) -> ConsumerRecord {
         ConsumerRecord {

@@ -8,11 +8,11 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_client::Cluster;
 use ottla_client::admin::IsolationLevel;
 use ottla_client::internal::{Peek, peek};
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BatchView, ControlRecordType};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 

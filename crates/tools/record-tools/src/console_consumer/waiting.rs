@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use ottla_cli::session::Session;
 use ottla_client::admin::Admin;
 use ottla_client::consumer::Consumer;
-use ottla_cli::session::Session;
+use tokio::time::Instant;
 
 use super::options::Request;
 use super::partitions::{Finder, Source};

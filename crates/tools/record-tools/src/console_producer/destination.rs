@@ -7,15 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_cli::time;
 use ottla_client::admin::{Admin, NewPartitions};
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_cli::exit::Failure;
-use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_cli::session::Session;
 use ottla_wire::common::suggest;
-use ottla_cli::time;
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::topic_configs;
 

@@ -6,16 +6,16 @@
 use std::sync::Arc;
 
 use anyhow::Context;
+use ottla_cli::exit::{Failure, Usage, excerpt};
+use ottla_cli::session::Session;
+use ottla_client::producer::ProducerRecord;
 use ottla_schema::{Schema, SchemaType};
 use ottla_serdes::internal::{
     Encoder, Framed, LocalSchema, Part, Permit, Publication, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version,
     subject_name,
 };
 use ottla_serdes::{SerdesError, SubjectNameStrategy};
-use ottla_client::producer::ProducerRecord;
-use ottla_cli::exit::{Failure, Usage, excerpt};
 use ottla_wire::protocol::batch::RecordHeader;
-use ottla_cli::session::Session;
 
 use super::schemas::{Choice, Naming, Schemas, Source};
 use crate::schema_options::{self, PARTS};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use ottla_client::producer::ProducerRecord;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
+use ottla_client::producer::ProducerRecord;
 
 use super::options::{Input, Request};
 use super::split::{Item, Split};

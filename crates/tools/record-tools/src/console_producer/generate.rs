@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Arg;
+use ottla_cli::args::{Options, optional_value, value};
+use ottla_cli::exit::{Failure, Usage, excerpt};
+use ottla_cli::session::Session;
 use ottla_generator::quickstarts::{self, Quickstart};
 use ottla_generator::{Generator, Unions};
 use ottla_schema::SchemaType;
 use ottla_schema::limits::TEXT_BYTES;
 use ottla_serdes::internal::{LocalSchema, References};
-use tokio::time::Instant;
-use ottla_cli::args::{Options, optional_value, value};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::text;
-use ottla_cli::exit::{Failure, Usage, excerpt};
-use ottla_cli::session::Session;
+use tokio::time::Instant;
 
 use crate::schema_options;
 

@@ -1,9 +1,9 @@
 //! Sends the records of `--input json`, which have their own keys, headers and partitions.
 
-use ottla_client::producer::ProducerRecord;
-use ottla_wire::common::text;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
+use ottla_client::producer::ProducerRecord;
+use ottla_wire::common::text;
 
 use super::Sending;
 use super::json_input::Records;

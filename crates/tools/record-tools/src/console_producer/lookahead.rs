@@ -6,9 +6,9 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
 
+use ottla_wire::common::text::Utf8Reader;
 use serde::Deserialize;
 use tokio::sync::oneshot;
-use ottla_wire::common::text::Utf8Reader;
 
 use super::source;
 use crate::record_json::exported;

@@ -38,29 +38,31 @@ pub use options::READER_PROPERTIES;
 pub use ottla_generator::quickstarts::NAMES as QUICKSTARTS;
 
 use std::io::{self, Write};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use anyhow::Context;
-use ottla_schema::SchemaType;
-use tokio::sync::Notify;
 use ottla_cli::args::Options;
+use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::lost_brokers::Notices;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::{Signals, end_if_stuck};
 use ottla_cli::tool::{Parser, Tool};
-use ottla_cli::connect;
 use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_client::{ApiError, ClientConfig, ClientError, TransactionError};
+use ottla_schema::SchemaType;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::text::Utf8Reader;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::RecordHeader;
 use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::sync::Notify;
 
+use super::record_json::exported;
+use crate::console_consumer::progress::{Progress, record_count};
 use destination::{Asked, Destination};
 use encoding::Encoding;
 use generate::Generated;
@@ -69,8 +71,6 @@ use json_input::Records;
 use options::{Input, Request};
 use prompt::{Prompt, Typed};
 use source::Source;
-use super::record_json::exported;
-use crate::console_consumer::progress::{Progress, record_count};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-console-producer",

@@ -10,15 +10,15 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use clap::Command;
-use ottla_schema::SchemaType;
 use ottla_cli::args::{self, Options, connection_args, file, flag, optional_value, value};
-use ottla_client::{ClientConfig, ClientKind};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
-use ottla_wire::protocol::batch::RecordHeader;
 use ottla_cli::session::Session;
-use ottla_wire::common::suggest;
 use ottla_cli::time;
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_schema::SchemaType;
+use ottla_wire::common::suggest;
+use ottla_wire::protocol::batch::RecordHeader;
 
 use super::generate::{self, Generation};
 use super::reader::LineReader;
@@ -26,8 +26,8 @@ use super::schemas::{self, Schemas};
 use super::source::{self, STDIN};
 use super::split::Split;
 use super::template_reader::TemplateReader;
-use crate::template::Field;
 use crate::schema_options;
+use crate::template::Field;
 
 /// Kafka's only line reader.
 const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";

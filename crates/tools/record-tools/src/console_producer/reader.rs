@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
-use ottla_wire::common::pattern::Pattern;
 use ottla_cli::exit::{Failure, excerpt};
+use ottla_wire::common::pattern::Pattern;
 use ottla_wire::protocol::batch::RecordHeader;
 
 /// The rules for parsing lines.

@@ -6,6 +6,9 @@
 use std::path::PathBuf;
 
 use clap::Arg;
+use ottla_cli::args::{Options, flag, value};
+use ottla_cli::exit::Usage;
+use ottla_cli::session::{Session, runtime};
 use ottla_cli::{local_registry, schema_registry};
 use ottla_schema::names::in_context_of;
 use ottla_schema::{CodecOptions, SchemaType};
@@ -13,9 +16,6 @@ use ottla_serdes::SubjectNameStrategy;
 use ottla_serdes::internal::{
     IdPlace, LocalSchema, Part, Publication, RULES_DISABLED, Reference, Registry, Version, is_registry_property, strategy_of_class,
 };
-use ottla_cli::args::{Options, flag, value};
-use ottla_cli::exit::Usage;
-use ottla_cli::session::{Session, runtime};
 
 use super::generate::Model;
 use crate::schema_options::{self, PARTS, Properties, flag_of, take_boolean};

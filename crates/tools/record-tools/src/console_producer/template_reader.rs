@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
-use ottla_client::producer::ProducerRecord;
 use ottla_cli::exit::{Failure, Usage, excerpt};
+use ottla_client::producer::ProducerRecord;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::template::{self, Field, Part};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::validation_configs;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource};
+use ottla_wire::internal::validation_configs;
 
 /// Returns a topic's configs, or `None` if it does not exist or the user may not see them.
 async fn of(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {

@@ -15,7 +15,6 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::Context;
-use tokio::time::Instant;
 use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, one_line};
@@ -26,11 +25,11 @@ use ottla_client::admin::Admin;
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::share_consumer::{AcknowledgeType, ShareConsumer, ShareConsumerError, ShareRecord};
 use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataResponse;
-use ottla_wire::common::suggest;
+use tokio::time::Instant;
 
-use options::Request;
 use super::console_consumer::decoding::Decoding;
 use super::console_consumer::progress::Progress;
 use super::console_consumer::reading::{End, explained};
@@ -38,6 +37,7 @@ use super::console_consumer::stop::{Ending, Stop};
 use super::console_consumer::writer::Writer;
 use super::console_consumer::{CLOSING, CLOSING_SOON, conclude};
 use crate::to_print::ToPrint;
+use options::Request;
 
 pub const TOOL: Tool = Tool { name: "kafka-console-share-consumer", parser: Parser::Jopt, command: options::command, run };
 
@@ -62,7 +62,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 /// Unwraps a client's error, so that functions such as [`connect::advice`] recognize it.
-pub(crate) fn unwrapped(error: ShareConsumerError) -> anyhow::Error {
+pub fn unwrapped(error: ShareConsumerError) -> anyhow::Error {
     match error {
         ShareConsumerError::Client(error) => error.into(),
         other => other.into(),

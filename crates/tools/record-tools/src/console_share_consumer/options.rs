@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, file, flag, value};
-use ottla_client::share_consumer::AcknowledgeType;
-use ottla_client::{ClientConfig, ClientKind};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
+use ottla_client::share_consumer::AcknowledgeType;
+use ottla_client::{ClientConfig, ClientKind};
 
 use crate::console_consumer::decoding::Decoding;
 use crate::console_consumer::formatter::{self, Formatter};

@@ -13,26 +13,26 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_wire::internal::sync::Mutex;
 use anyhow::Context;
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Zoned;
-use serde_json::{Value, json};
 use ottla_cli::args::Options;
+use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_wire::internal::java::number::fixed;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_cli::connect;
 use ottla_client::consumer::{Consumer, RebalanceEvent};
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::java::number::fixed;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
+use serde_json::{Value, json};
 
-use options::{Request, Topics};
 use super::latencies::rounded;
 use super::metrics::{self, Metric};
+use options::{Request, Topics};
 
 pub const TOOL: Tool = Tool { name: "kafka-consumer-perf-test", parser: Parser::Jopt, command: options::command, run };
 

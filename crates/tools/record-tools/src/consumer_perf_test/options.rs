@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use clap::Command;
-use ottla_java::time::SimpleDateFormat;
 use ottla_cli::args::{self, Options, connection_args, file, flag, optional_value, value};
-use ottla_client::{ClientConfig, ClientKind};
-use ottla_wire::common::random::Random;
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_java::time::SimpleDateFormat;
+use ottla_wire::common::random::Random;
 
 pub(super) const CLIENT_ID: &str = "perf-consumer-client";
 pub(crate) const TIMEOUT_MS: i64 = 10_000;

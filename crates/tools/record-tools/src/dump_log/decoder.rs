@@ -6,7 +6,6 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use serde_json::{Value, json};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::java_json;
@@ -14,6 +13,7 @@ use ottla_log::metadata::record::{MetadataRecord, RecordError};
 use ottla_wire::protocol::batch::Record;
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
+use serde_json::{Value, json};
 
 use super::remote_log;
 use crate::coordinator_records::{Coordinator, split};
@@ -247,8 +247,8 @@ fn show_field<M: Message>(member: &mut Value, field: &str) {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::protocol::messages::{OffsetCommitKey, OffsetCommitValue, ShareUpdateKey};
     use super::*;
+    use ottla_wire::protocol::messages::{OffsetCommitKey, OffsetCommitValue, ShareUpdateKey};
 
     fn versioned<M: Message>(number: i16, version: i16, message: &M) -> Bytes {
         [&number.to_be_bytes()[..], &message.to_bytes(version).expect("encodes")].concat().into()

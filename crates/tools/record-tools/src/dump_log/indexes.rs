@@ -3,10 +3,10 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use serde_json::json;
 use ottla_cli::exit::Failure;
-use ottla_wire::protocol::batch::{BatchView, NO_TIMESTAMP};
 use ottla_log::storage::inspect::{InspectError, LogFile, OffsetIndexFile, TimeIndexFile};
+use ottla_wire::protocol::batch::{BatchView, NO_TIMESTAMP};
+use serde_json::json;
 
 use super::Dump;
 

@@ -4,15 +4,17 @@
 use std::io::Write;
 
 use bytes::Bytes;
-use serde_json::{Value, json};
 use ottla_cli::exit::Failure;
 use ottla_cli::java_json;
-use ottla_wire::protocol::batch::{BatchHeader, BatchView, ControlRecord, ControlRecordType, NO_SEQUENCE, Record, RecordHeader, increment_sequence};
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::storage::inspect::{LogBatch, LogBatches, LogEntry, LogFile, OldMessage};
+use ottla_wire::protocol::batch::{
+    BatchHeader, BatchView, ControlRecord, ControlRecordType, NO_SEQUENCE, Record, RecordHeader, increment_sequence,
+};
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::messages::*;
-use ottla_log::raft::snapshot::SnapshotId;
-use ottla_log::storage::inspect::{LogBatch, LogBatches, LogEntry, LogFile, OldMessage};
+use serde_json::{Value, json};
 
 use super::{Dump, optional_long};
 

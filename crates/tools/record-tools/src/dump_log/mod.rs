@@ -17,7 +17,6 @@ use std::io::Write;
 use std::path::Path;
 
 use clap::Command;
-use serde_json::{Value, json};
 use ottla_cli::args::{self, Options, flag, optional_value, value, with_general_args};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::Format;
@@ -25,6 +24,7 @@ use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_log::storage::fs;
 use ottla_log::storage::inspect::{TxnIndexFile, snapshot_producers};
+use serde_json::{Value, json};
 
 use self::decoder::{DECODERS, Decoder};
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_wire::internal::Collect;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
 use ottla_wire::protocol::messages::*;
 

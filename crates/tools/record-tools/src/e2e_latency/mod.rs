@@ -13,26 +13,26 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use ottla_wire::internal::Collect;
 use anyhow::Context;
 use bytes::Bytes;
-use serde_json::json;
 use ottla_cli::args::Options;
+use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_wire::internal::java::number::{double, fixed};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_cli::connect;
 use ottla_client::admin::{Admin, NewTopic};
 use ottla_client::consumer::{Consumer, ConsumerError, ConsumerRecord, RecordHeader};
 use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::java::number::{double, fixed};
+use serde_json::json;
 
-use options::Request;
 use super::latencies::{Latencies, milliseconds};
 use super::payload::JavaRandom;
+use options::Request;
 
 pub const TOOL: Tool = Tool { name: "kafka-e2e-latency", parser: Parser::Jopt, command: options::command, run };
 
@@ -183,8 +183,8 @@ fn print(session: &mut Session, request: &Request, latencies: &Latencies) -> any
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::consumer::TimestampType;
     use super::*;
+    use ottla_client::consumer::TimestampType;
 
     fn record(key: Option<&'static str>, value: &'static str, headers: &[RecordHeader]) -> ConsumerRecord {
         ConsumerRecord {

@@ -8,11 +8,11 @@ use std::str::FromStr;
 
 use clap::{Arg, Command};
 use ottla_cli::args::{self, Options, connection_args, optional_value, value};
-use ottla_client::{ClientConfig, ClientKind};
-use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::clock::{Clock, SystemClock};
 
 const REQUIRED: [&str; 5] = ["bootstrap-server", "topic", "num-records", "producer-acks", "record-size"];
 

@@ -19,25 +19,25 @@ use std::io::Write;
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
-use ottla_wire::internal::sync::Mutex;
 use anyhow::Context;
 use indicatif::{ProgressBar, ProgressStyle};
 use ottla_cli::args::Options;
+use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_cli::connect;
 use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_client::{ClientConfig, ClientError, TransactionError};
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use options::{Content, KeyContent, Request};
-use report::{Report, Summary, Tag};
 use super::metrics::{self, Metric};
 use super::payload::{Letters, SplittableRandom};
+use options::{Content, KeyContent, Request};
+use report::{Report, Summary, Tag};
 
 pub const TOOL: Tool = Tool { name: "kafka-producer-perf-test", parser: Parser::Argparse4j, command: options::command, run };
 

@@ -11,14 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, file, flag, value, values};
-use ottla_client::{ClientConfig, ClientKind};
-use ottla_wire::common::pattern::Pattern;
-use ottla_wire::common::random::Random;
-use ottla_wire::common::uuid::Uuid;
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
 
 pub(super) const CLIENT_ID: &str = "perf-producer-client";
 const TRANSACTIONAL_ID_PREFIX: &str = "performance-producer-";

@@ -6,8 +6,8 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
 use ottla_wire::internal::java::number::fixed;
+use serde_json::{Value, json};
 
 use crate::latencies::{Latencies, milliseconds, rounded};
 

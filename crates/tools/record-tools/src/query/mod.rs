@@ -29,10 +29,10 @@ use json::Unreadable;
 pub use meter::Excess;
 use ottla_cli::exit::excerpt;
 
+use crate::to_print::{Shown, ToPrint};
 use metered::{Context, Metered};
 use tally::Tally;
 use value::Value;
-use crate::to_print::{Shown, ToPrint};
 
 /// A compiled filter, and what it has met in the records so far.
 pub struct Query {

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use ottla_cli::exit::Failure;
 use ottla_wire::protocol::batch::Batches;
+use serde::{Deserialize, Serialize};
 
 use super::ROUND_BYTES;
 use super::description::{Description, Extent};

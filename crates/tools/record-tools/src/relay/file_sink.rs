@@ -10,11 +10,11 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use rustix::fs::{Access, access};
+use ottla_cli::exit::Failure;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_cli::exit::Failure;
 use ottla_wire::protocol::batch::BatchHeader;
+use rustix::fs::{Access, access};
 
 use super::archive::{Flaw, GAP, HEAD, Head, MAGIC, RECORDS, Scan, TRAILER, VERSION};
 use super::description::{Description, Extent};

@@ -14,8 +14,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use serde::{Deserialize, Serialize};
 use ottla_cli::exit::Failure;
+use serde::{Deserialize, Serialize};
 
 use super::description::GroupOffsets;
 use super::frames::{self, Found};

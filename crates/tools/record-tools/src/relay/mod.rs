@@ -16,7 +16,7 @@ mod frames;
 mod journal;
 mod pack;
 mod period;
-mod pump;
+pub mod pump;
 mod select;
 mod source;
 #[cfg(test)]

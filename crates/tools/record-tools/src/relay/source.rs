@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::Context;
+use ottla_cli::exit::Failure;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::internal::FetchOrder;
-use ottla_cli::exit::Failure;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::archive::Archive;

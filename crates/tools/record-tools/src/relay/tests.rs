@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use bytes::Bytes;
-use ottla_wire::internal::validation_configs;
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::validation_configs;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchView, ControlRecord, Record};
 use ottla_wire::protocol::compression::Compression;
 

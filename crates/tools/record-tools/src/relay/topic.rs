@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use ottla_wire::internal::Collect;
-use tokio::time::{Instant, sleep};
+use ottla_cli::exit::Failure;
 use ottla_client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::pool::Use;
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_cli::exit::Failure;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::FetchRequest;
 use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use tokio::time::{Instant, sleep};
 
 use super::ROUND_BYTES;
 

@@ -21,12 +21,12 @@ use std::ops::Range;
 
 use anyhow::Context;
 use bytes::Bytes;
-use ottla_serdes::internal::validation;
-use ottla_wire::internal::Collect;
+use ottla_cli::exit::Failure;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::pool::Use;
 use ottla_client::{ApiError, ClientError};
-use ottla_cli::exit::Failure;
+use ottla_serdes::internal::validation;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchViewMut, Batches, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP, TimestampType};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::ProduceRequest;

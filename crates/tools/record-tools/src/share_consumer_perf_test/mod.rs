@@ -15,25 +15,25 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use jiff::Zoned;
-use serde_json::{Value, json};
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use ottla_cli::args::Options;
+use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_wire::internal::java::number::fixed;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_cli::connect;
 use ottla_client::cluster::AutoCreate;
 use ottla_client::share_consumer::ShareConsumer;
+use ottla_wire::internal::java::number::fixed;
 use ottla_wire::protocol::error_code::ErrorCode;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
-use options::Request;
 use super::console_share_consumer::unwrapped;
 use super::latencies::rounded;
 use super::metrics::{self, Metric};
+use options::Request;
 
 pub const TOOL: Tool = Tool { name: "kafka-share-consumer-perf-test", parser: Parser::Jopt, command: options::command, run };
 

@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use clap::Command;
-use ottla_java::time::SimpleDateFormat;
 use ottla_cli::args::{self, Options, connection_args, file, flag, optional_value, value};
-use ottla_client::{ClientConfig, ClientKind};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_java::time::SimpleDateFormat;
 
 use crate::consumer_perf_test::options::{DATE_FORMAT, REPORTING_INTERVAL_MS, TIMEOUT_MS, one_of};
 

@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_kerberos::{Config, Context, Credential, Initiator, Login, Refresh, Source};
+use ottla_wire::internal::sync::Mutex;
 use tokio::time::timeout;
 
 use super::options::{self, ANY_PRINCIPAL, KEYTAB, Options, PRINCIPAL, SERVICE_NAME, Store};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_wire::internal::sync::Mutex;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ottla_wire::common::scram::Mechanism;
+use ottla_wire::internal::sync::Mutex;
 use ring::hmac;
 use subtle::ConstantTimeEq;
 

@@ -11,10 +11,10 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use ottla_wire::internal::sync::Mutex;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use ottla_wire::common::scram::Mechanism;
+use ottla_wire::internal::sync::Mutex;
 
 use super::keys::{Keys, is_valid_proof, sign};
 use super::messages::{ClientFinal, ClientFirst};

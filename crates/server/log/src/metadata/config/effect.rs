@@ -161,7 +161,7 @@ mod tests {
         "metadata/config/client_metrics.rs",
         "metadata/config/documentation.rs",
         "metadata/config/synonyms.rs",
-        "broker/config/mod.rs",
+        "control-plane/src/config/mod.rs",
     ];
 
     /// A config without a declared effect counts as applied, so some code must read it: by its
@@ -169,10 +169,10 @@ mod tests {
     /// field of that name.
     #[test]
     fn every_config_that_counts_as_applied_is_read_somewhere() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/src");
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut files = Vec::new();
-        let other_crates = ["../../wire/src/common", "../../log/src/metadata", "../../security/src", "../../coordinator/src"];
-        for module in other_crates.into_iter().chain(["broker", "controller", "replication"]) {
+        let other_crates = ["../base/wire/src/common", "log/src/metadata", "../base/security/src", "coordinator/src"];
+        for module in other_crates.into_iter().chain(["control-plane", "controller", "data-plane", "node", "replication", "tiering"]) {
             sources(&root.join(module), &mut files);
         }
         files.retain(|(path, _)| !DEFINING.iter().any(|defining| path.ends_with(defining)));
@@ -206,10 +206,10 @@ mod tests {
 
     #[test]
     fn every_quota_that_can_be_set_is_enforced() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/src");
-        let definitions = std::fs::read_to_string(root.join("controller/quotas.rs")).expect("the names of quotas");
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let definitions = std::fs::read_to_string(root.join("controller/src/quotas.rs")).expect("the names of quotas");
         let mut enforcing = Vec::new();
-        sources(&root.join("broker/quota"), &mut enforcing);
+        sources(&root.join("data-plane/src/quota"), &mut enforcing);
         let quota = Regex::new(r#"pub const (\w+): &str = "[a-z]+_\w+";"#).expect("a pattern");
         let quotas: Vec<String> = quota.captures_iter(&definitions).map(|found| found[1].to_owned()).collect();
         assert_eq!(quotas.len(), 5, "{quotas:?}");

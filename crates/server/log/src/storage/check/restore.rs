@@ -101,9 +101,9 @@ fn each_batch(stray: &Path, visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageEr
 mod tests {
     use std::path::PathBuf;
 
-    use ottla_wire::internal::SharedSort;
     use ottla_wire::common::topic_partition::TopicPartition;
     use ottla_wire::common::uuid::Uuid;
+    use ottla_wire::internal::SharedSort;
 
     use super::*;
     use crate::storage::check::Checker;

@@ -95,9 +95,9 @@ impl Transactions {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord};
     use ottla_wire::protocol::compression::Compression;
-    use super::*;
 
     fn data(producer_id: i64, base_offset: i64) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Compression::None).base_offset(base_offset).producer(producer_id, 0, 0).transactional(true);

@@ -7,8 +7,8 @@
 //! | AlterReplicaLogDirs | a scrub, now | the report before that scrub |
 
 use bytes::Bytes;
-use serde_json::{Value, json};
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
+use serde_json::{Value, json};
 
 /// Far above the tags that Kafka gives out, which count from 0.
 pub const TAG: u32 = 10_000;

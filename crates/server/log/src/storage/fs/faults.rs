@@ -23,8 +23,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, MutexGuard};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::random::Random;
+use ottla_wire::internal::sync::Mutex;
 
 use super::StorageError;
 use crate::storage::bad_blocks::{block_at, overlap};

@@ -4,8 +4,8 @@
 //! Invariant: the recovery point moves only over synced records.
 
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::{Log, Writer};
 use crate::storage::errors::StorageError;

@@ -4,11 +4,11 @@
 //! Invariant: `cleaner-offset-checkpoint` never names an offset beyond what is compacted and
 //! durable.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::sync::{Mutex, RwLock};
 
 use super::{Hosted, LogDirs};
 use crate::storage::checkpoint::CLEANER_OFFSET_CHECKPOINT;
@@ -259,10 +259,10 @@ impl LogDirs {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::common::uuid::Uuid;
     use super::*;
     use crate::storage::config::{CleanupPolicy, LogConfig};
     use crate::storage::log_dirs::tests::{Node, tp};
+    use ottla_wire::common::uuid::Uuid;
 
     #[test]
     fn the_cleaners_learn_of_new_logs_changed_policies_and_deletions() {

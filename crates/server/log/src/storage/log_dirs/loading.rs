@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::sync::Mutex;
 
 use super::{
     CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX, HIGH_WATERMARK_CHECKPOINT, Hosted,

@@ -21,9 +21,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
 
 use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, Hosted, LogDirs, LogDirsError, LogsByPartition, STRAY_DIR_SUFFIX, set_aside_name};
 use crate::storage::checkpoint::{HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT};

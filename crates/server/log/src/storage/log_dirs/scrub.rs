@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
 
 use super::LogDirs;
 use crate::storage::damage;

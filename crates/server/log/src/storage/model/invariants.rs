@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, ControlRecordType, Record};
 
 use super::written::{FoundRecord, Transactions, What};

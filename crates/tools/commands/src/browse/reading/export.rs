@@ -8,10 +8,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use ottla_record_tools::record_json::write_line;
-use tempfile::TempPath;
 use ottla_client::ErrorCode;
 use ottla_client::internal::Peek;
+use ottla_record_tools::record_json::write_line;
+use tempfile::TempPath;
 
 use super::source::{FETCH_BYTES, Ranges, Scope, Source};
 use crate::browse::job::{Context, Job, Reporter};

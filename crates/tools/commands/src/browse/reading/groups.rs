@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use ottla_admin_tools::group_status::{Detail, GroupStatus, Tracker, load};
+use ottla_admin_tools::group_tools::Kind;
+use ottla_client::admin::Admin;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use ottla_client::admin::Admin;
 
 use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
-use crate::group_status::{Detail, GroupStatus, Tracker, load};
-use crate::group_tools::Kind;
 
 pub(in crate::browse) enum Report {
     Names(Vec<String>),

@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::row::Row;
 pub(in crate::browse) use super::scan::Direction;
+use ottla_admin_tools::rate_meter::Meter;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::internal::Peek;
 use ottla_client::{ErrorCode, TopicPartition};
@@ -15,7 +16,6 @@ use ottla_wire::common::uuid::Uuid;
 use super::scan::{PAGE, Scan};
 use super::source::{Offsets, Ranges, Scope, Source};
 use crate::browse::job::{Context, Reporter};
-use crate::rate_meter::Meter;
 
 /// The time between two reports of a long scan, and between two looks at a topic that grows.
 const FRAME: Duration = Duration::from_millis(100);

@@ -4,10 +4,10 @@
 //! the number of rows limits the memory whatever the records are.
 
 use bytes::Bytes;
-use ottla_record_tools::lens::Lens;
+use ottla_cli::exit::excerpt;
 use ottla_client::consumer::TimestampType;
 use ottla_client::{ConsumerRecord, RecordHeader};
-use ottla_cli::exit::excerpt;
+use ottla_record_tools::lens::Lens;
 
 /// The bytes that a short row keeps of a key, of a value, and of a header's name or value.
 const KEPT: [usize; 3] = [256, 1024, 96];

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use ottla_client::internal::{Peek, Peeked};
-use ottla_wire::internal::{SharedSort, Collect};
+use ottla_wire::internal::{Collect, SharedSort};
 
 use super::row::Row;
 use super::source::{FETCH_BYTES, Offsets, Ranges, Source};

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla_record_tools::lens::{Lens, Search};
-use ottla_wire::internal::Collect;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::cluster::AutoCreate;
 use ottla_client::internal::{Peek, Peeked, peek};
 use ottla_client::{ClientError, ConsumerRecord, TopicPartition};
+use ottla_record_tools::lens::{Lens, Search};
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::browse::job::Context;

@@ -3,16 +3,16 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use tokio::sync::watch;
-use tokio::time::Instant;
+use ottla_admin_tools::rate_meter::Meter;
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_client::{ClientError, TopicPartition};
+use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataRequest;
-use ottla_wire::internal::{SharedSort, Collect};
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::browse::job::{Context, Reporter, TICK, Wanted, next_wanted};
-use crate::rate_meter::Meter;
 
 /// How old the sizes may get. Apache Kafka walks through all its logs to tell them.
 const SIZES_LAST: Duration = Duration::from_secs(10);
@@ -124,7 +124,7 @@ async fn measure(
     let now = Instant::now();
     let lacks_size = |measured: &Measured| measured.size.is_none_or(|(at, _)| now - at >= SIZES_LAST);
     led.retain(|(partition, _)| measured.get(&partition.topic).is_some_and(lacks_size));
-    let sizes = crate::tiered::partition_sizes(admin, &led).await;
+    let sizes = ottla_admin_tools::tiered::partition_sizes(admin, &led).await;
     let mut all = Vec::new();
     for (name, listed) in topics {
         let Some(measured) = measured.get_mut(name) else { continue };

@@ -6,9 +6,9 @@ use std::fmt;
 use std::io::Write;
 
 use ottla_cli::exit::{Failure, Usage};
-use ottla_wire::common::suggest;
 use ottla_cli::terminal::own_bytes;
 use ottla_cli::time::TimeFormat;
+use ottla_wire::common::suggest;
 
 use super::{FormatError, KEYS};
 use crate::console_consumer::deserializer::{self, Deserializer};

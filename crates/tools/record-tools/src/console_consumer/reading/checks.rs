@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_cli::session::Session;
+use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
-use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_cli::session::Session;
 
 use super::{End, Reading, not_read, notices, now_ms};
 use crate::console_consumer::waiting::IdleMember;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use ottla_cli::session::Session;
 use ottla_client::consumer::ConsumerRecord;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_cli::session::Session;
 
 use super::{End, Reading};
 use crate::to_print::ToPrint;

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
-use tokio::time::timeout;
+use ottla_cli::session::Session;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::internal::observe_fetches;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_cli::session::Session;
+use tokio::time::timeout;
 
 use super::{End, Reading};
 use crate::console_consumer::options::Start;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
-use tokio::time::Instant;
-use ottla_client::admin::OffsetSpec;
-use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
+use ottla_client::admin::OffsetSpec;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use tokio::time::Instant;
 
 use super::{End, Reading, not_read, now_ms};
 use crate::console_consumer::options::Start;

@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_tiered_storage::{AbortedTxn, History, RemoteError, RemoteStorage};
 use ottla_client::consumer::ConsumerRecord;
+use ottla_tiered_storage::{AbortedTxn, History, RemoteError, RemoteStorage};
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches};
 
 const READ_SIZE: usize = 1 << 20;

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
-use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
-use ottla_wire::common::uuid::Uuid;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_cli::time;
+use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
 
 use crate::console_consumer::options::Request;
 use crate::console_consumer::partitions::{Choice, Finder, Source};

@@ -5,10 +5,10 @@ use std::mem::{replace, take};
 use std::ops::Range;
 
 use memchr::memmem;
-use unicode_segmentation::UnicodeSegmentation;
-use unicode_width::UnicodeWidthStr;
 use ottla_cli::output::{Cut, cut};
 use ottla_cli::terminal::printable;
+use unicode_segmentation::UnicodeSegmentation;
+use unicode_width::UnicodeWidthStr;
 
 use super::Typed;
 use super::keys::{self, Key, Motion};

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::io::Read;
 
-use ottla_wire::internal::SharedSort;
 use anyhow::bail;
 use csv::{ByteRecord, Reader, ReaderBuilder};
+use ottla_wire::internal::SharedSort;
 
 use super::stream::Stream;
 

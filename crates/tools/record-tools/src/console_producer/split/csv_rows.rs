@@ -7,9 +7,9 @@ use std::collections::HashSet;
 
 use anyhow::{Context, bail};
 use csv::{ByteRecord, Reader, StringRecord};
+use ottla_cli::exit::excerpt;
 use ottla_schema::Schema;
 use ottla_wire::common::text;
-use ottla_cli::exit::excerpt;
 
 use super::csv_layout::{self, Settings, filled_cells};
 use super::csv_types::{CellType, FieldTypes};

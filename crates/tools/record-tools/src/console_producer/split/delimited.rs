@@ -3,9 +3,9 @@
 use std::io::{BufRead, BufReader, Read};
 
 use anyhow::anyhow;
-use regex::bytes::Regex;
-use ottla_wire::common::text::{self, Utf8Reader};
 use ottla_cli::exit::Usage;
+use ottla_wire::common::text::{self, Utf8Reader};
+use regex::bytes::Regex;
 
 use super::json_values;
 use super::stream::{Item, Stream};

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::io;
 
 use anyhow::{anyhow, bail};
+use ottla_cli::exit::excerpt;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
-use ottla_cli::exit::excerpt;
 
 use super::stream::{Item, Stream};
 use crate::json_tokens::Tokens;

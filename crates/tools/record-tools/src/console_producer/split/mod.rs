@@ -16,14 +16,14 @@ use ottla_schema::Schema;
 use tokio::sync::mpsc;
 
 use delimited::Delimiter;
-pub(super) use stream::Item;
 use ottla_cli::args::Options;
-use ottla_wire::common::text::{self, Utf8Reader};
 use ottla_cli::exit::{Failure, Usage};
+use ottla_wire::common::text::{self, Utf8Reader};
+pub(super) use stream::Item;
 
-use stream::Stream;
 use super::source::{STDIN, Source};
 use crate::template;
+use stream::Stream;
 
 /// How many batches can wait for the sender.
 const WAITING: usize = 4;

@@ -6,8 +6,8 @@
 use std::borrow::Cow;
 use std::io::{self, Read};
 
-use tokio::sync::mpsc;
 use ottla_wire::common::text;
+use tokio::sync::mpsc;
 
 /// The number of bytes in one read, and roughly the most in one batch.
 const CHUNK: usize = 64 << 10;

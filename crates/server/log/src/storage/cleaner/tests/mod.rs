@@ -6,8 +6,8 @@ mod swap;
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::SharedSort;
 use ottla_wire::common::clock::ManualClock;
+use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord, ControlRecordType, Record, TimestampType};
 use ottla_wire::protocol::compression::Compression;
 

@@ -1,0 +1,51 @@
+//! Hides the secrets of a connector that runs in Java, whose plugins this program cannot ask.
+
+use std::collections::BTreeSet;
+
+use ottla_connect_api::{Properties, Result};
+use ottla_connect_rest::secrets::{HIDDEN, is_reference};
+use ottla_connect_rest::stored_secrets::is_harmless;
+
+use super::references::{DISTINCT_LENGTH, Redactor, Resolved};
+use super::secrets::{hide_secrets, restore_hidden};
+use super::worker::WorkerConfig;
+use crate::plugins::Plugins;
+
+/// It bounds the search in messages.
+const MAX_LINES: usize = 512;
+
+pub struct JavaSecrets<'a> {
+    pub plugins: &'a Plugins,
+    /// The keys that Java's plugins declare as passwords. While they are unknown, nearly all count.
+    pub passwords: Option<BTreeSet<String>>,
+}
+
+impl JavaSecrets<'_> {
+    pub fn hide(&self, config: &Properties) -> Properties {
+        let mut shown = hide_secrets(self.plugins, config);
+        for (key, value) in &mut shown {
+            let is_password = self.passwords.as_ref().map_or_else(|| !is_harmless(key), |passwords| passwords.contains(key));
+            if is_password && !value.trim().is_empty() && !is_reference(value.trim()) {
+                HIDDEN.clone_into(value);
+            }
+        }
+        shown
+    }
+
+    /// Puts back the secrets of `stored`, by the rules for this program's own connectors.
+    pub fn restore(&self, config: &mut Properties, stored: &Properties) {
+        restore_hidden(config, stored, &self.hide(stored));
+    }
+
+    /// Returns what takes the secrets of a config out of Java's messages.
+    pub async fn redactor(&self, worker: &WorkerConfig, config: &Properties) -> Result<Redactor> {
+        let resolved = Resolved::new(worker, config).await?;
+        let shown = self.hide(&resolved.properties);
+        let Resolved { properties, mut redactor, .. } = resolved.hiding_all_but(&shown);
+        // Java's log comes line by line, and a private key has many.
+        let lines = properties.values().zip(shown.values()).filter(|(_, shown)| *shown == HIDDEN).flat_map(|(value, _)| value.lines());
+        let is_distinct = |line: &&str| line.len() >= DISTINCT_LENGTH && !shown.values().any(|value| value.contains(line));
+        lines.map(str::trim).filter(is_distinct).take(MAX_LINES).for_each(|line| redactor.add(line, HIDDEN));
+        Ok(redactor)
+    }
+}

@@ -1,0 +1,37 @@
+//! The configs of a worker and of its connectors: their keys, their secrets, and their validation.
+
+mod adaptation;
+mod clients;
+mod connector;
+mod connector_keys;
+mod infos;
+mod java_classes;
+mod java_secrets;
+mod layout;
+mod originals;
+mod placement;
+mod references;
+mod remark;
+mod secrets;
+#[cfg(test)]
+mod tests;
+mod topic_creation;
+mod unknown_keys;
+mod validation;
+mod worker;
+mod worker_keys;
+
+pub use self::clients::{Clients, client_config};
+pub use self::connector::{ConnectorConfig, Stage, Transform};
+pub use self::connector_keys::RUNTIME;
+pub use self::connector_keys::is_source_key;
+pub use self::infos::describe;
+pub use self::java_classes::drop_reporting_classes;
+pub use self::java_secrets::JavaSecrets;
+pub use self::originals::{renamed_keys, samples_of_original_keys};
+pub use self::placement::{asks_for_java, fit, lacking_plugins, lacks_other_class, old_names, providers_in};
+pub use self::references::{Redactor, Resolved, fuzz};
+pub use self::secrets::{restore_secrets, shown_config};
+pub use self::topic_creation::TopicCreation;
+pub use self::validation::{check, validate};
+pub use self::worker::{Mode, WorkerConfig, is_of_security};

@@ -1,0 +1,231 @@
+//! Finds what a connector's config needs that this program lacks, without asking any other system.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_connect_api::internal::Factory;
+use ottla_connect_api::{Properties, Result};
+use ottla_connect_rest::Fit;
+use ottla_connect_rest::secrets::{HIDDEN, is_reference};
+use ottla_wire::internal::{Collect, SharedSort};
+use serde_json::Value;
+
+use super::adaptation::Adapted;
+use super::clients::{Clients, is_override};
+use super::connector::connector;
+use super::connector_keys::RUNTIME;
+use super::infos::ConfigInfos;
+use super::layout::{parts, settings_below};
+use super::originals::note_unstated;
+use super::references::{Redactor, Resolved};
+use super::validation::without_asking;
+use super::worker::WorkerConfig;
+use crate::plugins::Plugins;
+
+/// Parts of the names that people give to providers of secrets which only jars have.
+const FOREIGN_PROVIDERS: [&str; 9] = ["vault", "secretsmanager", "secretmanager", "ssm", "aws", "azure", "gcp", "securepass", "configmap"];
+
+pub fn asks_for_java(config: &Properties) -> bool {
+    config.get(RUNTIME).is_some_and(|runtime| runtime.trim().eq_ignore_ascii_case("java"))
+}
+
+/// Returns the connector, converters, transforms and predicates that a config names and this
+/// program lacks, each with the prefix of its keys.
+pub fn lacking_plugins(plugins: &Plugins, config: &Properties) -> Vec<(String, String)> {
+    let connector = config.get("connector.class").filter(|class| plugins.connector(class).is_err()).map(|class| (String::new(), class));
+    let others = parts(plugins, config).into_iter().filter(|part| part.plugin.is_err());
+    let all = connector.into_iter().chain(others.filter_map(|part| Some((part.prefix, config.get(&part.class_key)?))));
+    all.map(|(prefix, class)| (prefix, class.trim().to_owned())).filter(|(_, class)| !class.is_empty() && !class.contains("${")).collect()
+}
+
+/// Returns whether this program refuses another class in a config, such as a partitioner.
+pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> bool {
+    let is_class = |text: &str| {
+        let is_name = text.contains(char::is_uppercase) && text.chars().all(|it| it.is_alphanumeric() || "._$".contains(it));
+        is_name && (["com.", "io.", "net.", "org."].iter().any(|top| text.starts_with(top)) || text.matches('.').count() > 2)
+    };
+    let of_plugins: Vec<String> = parts(plugins, config).into_iter().map(|part| part.class_key).collect();
+    let names_class =
+        |key: &String| key != "connector.class" && !of_plugins.contains(key) && config[key].split(',').map(str::trim).any(is_class);
+    let keys: Vec<&String> = config.keys().filter(|key| names_class(key)).collect();
+    !keys.is_empty() && offline(worker, plugins, &as_written(config)).is_ok_and(|infos| keys.iter().any(|key| infos.has_error(key)))
+}
+
+/// Returns all that the worker and the connector itself find wrong without asking another system.
+fn offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<ConfigInfos> {
+    let (mut infos, plugin) = (without_asking(worker, plugins, resolved)?, connector(plugins, &resolved.properties)?);
+    let (definition, mut adapted) = ((plugin.config_def)(), Adapted::new(plugins, plugin, &resolved.properties).properties);
+    // A reference in the place of a number must not keep the other keys from being checked.
+    let invalid: BTreeSet<String> = definition.problems(&adapted).into_iter().map(|problem| problem.key).collect_set();
+    adapted.retain(|key, value| !(invalid.contains(key) && has_reference(value)));
+    let problems = match (&plugin.factory, definition.parse(&adapted)) {
+        (Factory::Source(make), Ok(config)) => make().problems(&config),
+        (Factory::Sink(make), Ok(config)) => make().problems(&config),
+        _ => Vec::new(),
+    };
+    problems.into_iter().for_each(|problem| infos.add(problem));
+    Ok(infos)
+}
+
+/// Returns the old name that a config has, for each key that this program reads under one.
+pub fn old_names(plugins: &Plugins, config: &Properties) -> BTreeMap<String, String> {
+    if let Ok(plugin) = connector(plugins, config) {
+        let mut names = Adapted::new(plugins, plugin, config).old_names;
+        // Every Debezium passes this one on to its driver, although its validation does not list it.
+        names.retain(|_, old| old != "database.ssl");
+        return names;
+    }
+    // A jar's connector may have transforms that this program knows.
+    let mut all = BTreeMap::new();
+    for part in parts(plugins, config) {
+        let Ok(plugin) = part.plugin else { continue };
+        let names = Adapted::new(plugins, plugin, &settings_below(config, &part.prefix)).old_names;
+        all.extend(names.into_iter().map(|(new, old)| (format!("{}{new}", part.prefix), format!("{}{old}", part.prefix))));
+    }
+    all
+}
+
+fn has_reference(value: &str) -> bool {
+    providers_of(value).next().is_some()
+}
+
+/// Returns the names of the providers that the references in a config need.
+pub fn providers_in(config: &Properties) -> BTreeSet<&str> {
+    config.values().flat_map(|value| providers_of(value)).collect_set()
+}
+
+fn providers_of(value: &str) -> impl Iterator<Item = &str> {
+    value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0.split_once(':')?.0))
+}
+
+/// Keeps the references, so that nothing on this machine is read for them.
+fn as_written(config: &Properties) -> Resolved {
+    Resolved { properties: config.clone(), redactor: Redactor::default(), problems: Vec::new() }
+}
+
+impl Resolved {
+    /// Returns the clients of a connector whose class this program may lack.
+    pub fn clients<'a>(&'a self, worker: &'a WorkerConfig) -> Clients<'a> {
+        Clients { worker, connector: &self.properties }
+    }
+}
+
+/// Says how a config that another cluster has stored would fare here.
+pub fn fit(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Fit {
+    let mut lacking: Vec<String> = lacking_plugins(plugins, config).into_iter().map(|(_, class)| class).collect();
+    lacking.shared_sort();
+    lacking.dedup();
+    if !lacking.is_empty() {
+        let note = |(new, old)| format!("{old} is an old name, which newer jars ignore; they read {new}.");
+        return Fit { lacking, errors: old_names(plugins, config).into_iter().map(note).collect(), ..Fit::default() };
+    }
+    // Another worker of ours shows no passwords, and any text does for one here.
+    let config: Properties = config.iter().map(|(key, value)| (key.clone(), value.replace(HIDDEN, "hidden"))).collect();
+    let resolved = as_written(&config).hiding_passwords(plugins);
+    let mut fit = findings(worker, plugins, &resolved).unwrap_or_else(|error| Fit { errors: vec![error.to_string()], ..Fit::default() });
+    if let Some(connector) = config.get("connector.class").and_then(|class| plugins.connector(class).ok()) {
+        note_unstated(connector.class, &config, &mut fit);
+    }
+    for provider in providers_in(&config) {
+        let reads = "ottla reads variables, files and folders";
+        if FOREIGN_PROVIDERS.iter().any(|foreign| provider.to_ascii_lowercase().contains(foreign)) {
+            fit.errors.push(format!("By its name, the provider {provider} needs a jar; {reads}."));
+        } else {
+            fit.differences.push(format!("Its references to the provider {provider} were not checked; {reads}."));
+        }
+    }
+    fit.errors.iter_mut().chain(&mut fit.differences).for_each(|text| *text = resolved.redactor.redact(text));
+    fit
+}
+
+/// Returns the errors and the warnings of the validation.
+fn findings(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<Fit> {
+    let (infos, config, mut fit) = (offline(worker, plugins, resolved)?.to_json(), &resolved.properties, Fit::default());
+    for key in infos["configs"].as_array().into_iter().flatten() {
+        let name = key["value"]["name"].as_str().unwrap_or_default();
+        // The value of a reference is unknown, but a key that does not exist is wrong with any.
+        let value = config.get(name).filter(|_| key["definition"].is_object() || is_override(name)).map_or("", |value| value.trim());
+        if is_reference(value) {
+            continue;
+        }
+        let texts = |field: &'static str| key["value"][field].as_array().into_iter().flatten().filter_map(Value::as_str);
+        for error in texts("errors") {
+            if has_reference(value) || depends_on_place(config, error) {
+                add_once(&mut fit.differences, format!("Without the workers' files and secrets this could not be checked: {error}"));
+            } else {
+                add_once(&mut fit.errors, error.to_owned());
+            }
+        }
+        texts("warnings").for_each(|warning| add_once(&mut fit.differences, warning.to_owned()));
+    }
+    Ok(fit)
+}
+
+/// Returns whether an error is about a file that this machine lacks, or about the value of a
+/// reference. A client's error begins with its key, which may have a prefix in the config.
+fn depends_on_place(config: &Properties, error: &str) -> bool {
+    let is_about = |key: &str| error.split(": ").any(|subject| subject.contains('.') && key.ends_with(subject));
+    error.contains("(os error ") || error.contains("${") || config.iter().any(|(key, value)| has_reference(value) && is_about(key))
+}
+
+fn add_once(texts: &mut Vec<String>, text: String) {
+    if !texts.contains(&text) {
+        texts.push(text);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::{
+        Config, ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Connector, Context, Plugin, SinkConnector, SinkTask,
+        async_trait,
+    };
+
+    use super::*;
+    use crate::config::Mode;
+
+    /// It refuses every `driver`.
+    struct Picky;
+
+    #[async_trait]
+    impl Connector for Picky {
+        fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
+            Vec::from_iter(config.optional("driver").map(|driver| ConfigProblem::new("driver", format!("no {driver}"))))
+        }
+    }
+
+    #[async_trait]
+    impl SinkConnector for Picky {
+        async fn start_task(&self, _: &Config, _: Context) -> Result<Box<dyn SinkTask>> {
+            Err(ConnectError::failed("it only validates"))
+        }
+    }
+
+    fn pairs(text: &str) -> Properties {
+        text.split(' ').filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    #[test]
+    fn a_jars_connector_has_the_old_names_of_its_transforms() {
+        let mut config = pairs("connector.class=a.Jar transforms=r transforms.r.blacklist=card");
+        config.insert("transforms.r.type".to_owned(), "org.apache.kafka.connect.transforms.ReplaceField$Value".to_owned());
+        assert_eq!(old_names(&Plugins::new(Vec::new()), &config), pairs("transforms.r.exclude=transforms.r.blacklist"));
+    }
+
+    #[test]
+    fn what_only_the_connector_refuses_counts_too() {
+        let keys = || ConfigDef::new(&[ConfigKey::new("driver", ConfigType::String, ""), ConfigKey::new("port", ConfigType::Int, "")]);
+        let plugins = Plugins::new(vec![Plugin::sink("demo.Picky", keys, || Box::new(Picky))]);
+        let own = pairs("bootstrap.servers=b:1 key.converter=JsonConverter value.converter=JsonConverter offset.storage.file.filename=f");
+        let worker = WorkerConfig::new(Mode::Standalone, own, &|_| false, false).expect("a worker");
+        let config = |more: &str| pairs(&format!("name=n connector.class=demo.Picky topics=t {more}"));
+        let errors = |more: &str| fit(&worker, &plugins, &config(more)).errors;
+        for more in ["driver=oracle", "driver=oracle port=${env:PORT}"] {
+            assert_eq!(errors(more), ["no oracle"], "{more}");
+        }
+        for more in ["", "driver=${file:/a:b}", "driver=jdbc:${env:KIND}"] {
+            assert!(errors(more).is_empty(), "{more}");
+        }
+        assert_eq!(errors("driver=${vault:a:b}").len(), 1);
+        assert!(lacks_other_class(&worker, &plugins, &config("driver=com.example.Driver")));
+    }
+}

@@ -1,0 +1,179 @@
+//! Resolves `${provider:path:key}` in a connector's config, and takes what was resolved, and
+//! the passwords that stand in the config itself, out of messages.
+//!
+//! Source: `WorkerConfigTransformer`.
+//!
+//! Differs: Java keeps a reference that its provider cannot resolve, which then serves as a password.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_connect_api::{ConfigProblem, ConnectError, ErrorKind, Properties, Result};
+use ottla_connect_rest::secrets::{HIDDEN, has_only_references, is_named_as_secret, without_logins};
+use ottla_wire::common::config_providers::{ProviderError, resolve_strictly};
+use percent_encoding::percent_decode_str;
+
+use super::secrets::{hide_secrets, secrets_in};
+use super::worker::WorkerConfig;
+use crate::plugins::Plugins;
+
+/// The names that people give their providers. Any other `${a:b}` may be a plugin's own syntax.
+const USUAL_PROVIDERS: [&str; 7] = ["env", "file", "dir", "directory", "secrets", "vault", "secretsmanager"];
+/// A shorter secret counts only as a whole word, because it may be a part of any word.
+pub(super) const DISTINCT_LENGTH: usize = 8;
+/// No real config has more. They bound the search for passwords in messages.
+const MAX_SECRETS: usize = 64;
+const MAX_USERS: usize = 4;
+
+/// Secrets, each with what a message shows in its place.
+#[derive(Clone, Default)]
+pub struct Redactor(Vec<(String, String)>);
+
+impl Redactor {
+    pub(super) fn add(&mut self, secret: &str, shown: &str) {
+        let secret = secret.trim();
+        if !secret.is_empty() && secret != shown.trim() && self.0.iter().all(|(known, _)| known != secret) {
+            // Of two secrets that begin alike, the longer one has to be found first.
+            let place = self.0.partition_point(|(known, _)| known.len() > secret.len());
+            self.0.insert(place, (secret.to_owned(), shown.to_owned()));
+        }
+    }
+
+    pub fn extend(&mut self, other: &Redactor) {
+        other.0.iter().for_each(|(secret, shown)| self.add(secret, shown));
+    }
+
+    pub fn redact_error(&self, error: &ConnectError) -> ConnectError {
+        let message = self.redact(&error.to_string());
+        match error.kind() {
+            ErrorKind::Config => ConnectError::config(message),
+            ErrorKind::Retriable => ConnectError::retriable(message),
+            _ => ConnectError::failed(message),
+        }
+    }
+
+    pub fn redact(&self, message: &str) -> String {
+        if self.0.is_empty() {
+            return message.to_owned();
+        }
+        let mut shown = String::new();
+        let (mut rest, mut after_word) = (message, false);
+        while let Some(first) = rest.chars().next() {
+            let is_whole = |secret: &str| !after_word && !rest[secret.len()..].starts_with(char::is_alphanumeric);
+            let found = self.0.iter().find(|(secret, _)| rest.starts_with(secret) && (secret.len() >= DISTINCT_LENGTH || is_whole(secret)));
+            let (length, text) =
+                found.map_or((first.len_utf8(), &rest[..first.len_utf8()]), |(secret, text)| (secret.len(), text.as_str()));
+            shown.push_str(text);
+            (rest, after_word) = (&rest[length..], first.is_alphanumeric());
+        }
+        shown
+    }
+}
+
+/// A config whose references have been replaced.
+pub struct Resolved {
+    pub properties: Properties,
+    pub redactor: Redactor,
+    /// The references that could not be replaced.
+    pub(super) problems: Vec<ConfigProblem>,
+}
+
+impl Resolved {
+    /// Reads the secrets again at each call, so a task that restarts gets a new password.
+    pub async fn new(worker: &WorkerConfig, raw: &Properties) -> Result<Resolved> {
+        let mut providers = worker.values().originals().clone();
+        providers.retain(|key, _| key.starts_with("config.providers"));
+        let (names, raw) = (worker.provider_names(), raw.clone());
+        tokio::task::spawn_blocking(move || resolve(&providers, &names, raw)).await.map_err(ConnectError::failed)
+    }
+
+    /// Makes the redactor hide the config's own passwords too, as another system may repeat them in
+    /// an error: plain, decoded, escaped in JSON, or with their user in a header.
+    pub fn hiding_passwords(self, plugins: &Plugins) -> Resolved {
+        let shown = hide_secrets(plugins, &self.properties);
+        self.hiding_all_but(&shown)
+    }
+
+    /// `shown` is the config without its secrets.
+    pub(super) fn hiding_all_but(mut self, shown: &Properties) -> Resolved {
+        let is_user = |key: &str| key.ends_with("user") || key.ends_with("username");
+        let users: Vec<_> = self.properties.iter().filter(|(key, _)| is_user(key)).map(|(_, user)| user.trim()).take(MAX_USERS).collect();
+        for secret in secrets_in(&self.properties, shown).into_iter().take(MAX_SECRETS) {
+            let decoded = percent_decode_str(secret).decode_utf8_lossy().into_owned();
+            let logins = users.iter().map(|user| format!("{user}:{secret}")).chain([secret.to_owned()]).map(|login| STANDARD.encode(login));
+            // Hiding a password that is also the user's name, or a word, would give it away.
+            let is_distinct = |text: &String| text.len() >= DISTINCT_LENGTH && !shown.values().any(|value| value.contains(text));
+            for text in [secret.to_owned(), decoded].into_iter().chain(logins).filter(is_distinct) {
+                [text.replace('/', r"\/"), text.replace('=', r"\u003d"), text].iter().for_each(|text| self.redactor.add(text, HIDDEN));
+            }
+        }
+        self
+    }
+
+    /// Returns a number that changes when a secret does. It stays in this process.
+    pub fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.properties.hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Fails if a reference remains.
+    pub fn complete(self) -> Result<Resolved> {
+        match self.problems.first() {
+            Some(problem) => Err(ConnectError::config(&problem.message)),
+            None => Ok(self),
+        }
+    }
+}
+
+fn resolve(providers: &Properties, names: &[String], mut properties: Properties) -> Resolved {
+    let (mut redactor, mut problems) = (Redactor::default(), Vec::new());
+    for (key, value) in &mut properties {
+        let mut resolved = String::new();
+        for piece in value.split_inclusive('}') {
+            let (before, reference) = piece.split_at(piece.rfind("${").filter(|_| piece.ends_with('}')).unwrap_or(piece.len()));
+            resolved.push_str(before);
+            let provider = reference.get(2..).and_then(|inner| inner.split_once(':')).map(|(provider, _)| provider);
+            if !provider.is_some_and(|provider| USUAL_PROVIDERS.contains(&provider) || names.iter().any(|name| name == provider)) {
+                resolved.push_str(reference);
+                continue;
+            }
+            // Aliases become the names of keys, which a validation shows.
+            let found = match key.as_str() {
+                "transforms" | "predicates" => Err(format!("an alias cannot come from {reference}; write it out")),
+                _ => look_up(providers, reference),
+            };
+            match found {
+                Ok(secret) => {
+                    redactor.add(&secret, reference);
+                    resolved.push_str(&secret);
+                }
+                Err(reason) => {
+                    problems.push(ConfigProblem::new(key, format!("{reason} (for the configuration {key})")));
+                    resolved.push_str(reference);
+                }
+            }
+        }
+        // Beside its references, a value may have a password of its own.
+        let has_own_secret = resolved != *value && is_named_as_secret(key) && !has_only_references(key, value);
+        redactor.add(&resolved, &if has_own_secret { HIDDEN.to_owned() } else { without_logins(value) });
+        *value = resolved;
+    }
+    Resolved { properties, redactor, problems }
+}
+
+fn look_up(providers: &Properties, reference: &str) -> Result<String, String> {
+    let mut values = providers.clone();
+    values.insert(String::new(), reference.to_owned());
+    match resolve_strictly(&mut values, |_| true) {
+        Ok(_) => Ok(values.remove("").unwrap_or_default()),
+        Err(ProviderError::Failed { reason, .. }) => Err(reason),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Reads any text as a value with references and URLs. There is no provider, so it opens no file.
+pub fn fuzz(text: &str) {
+    resolve(&Properties::new(), &[], Properties::from([(String::new(), text.to_owned())])).redactor.redact(text);
+}

@@ -1,0 +1,64 @@
+//! Hides the secrets of a connector's config from those who read it over REST.
+//!
+//! Differs: Java shows a config as it was stored, with its passwords.
+
+use std::collections::BTreeMap;
+
+use ottla_connect_api::{ConfigType, Properties};
+use ottla_connect_rest::secrets::{HIDDEN, has_only_references, is_named_as_secret, logins, says_where, without_logins};
+
+use super::layout::parts;
+use super::worker::WorkerConfig;
+use crate::plugins::Plugins;
+
+/// Returns a connector's or a task's config as a response has it.
+pub fn shown_config(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Properties {
+    if worker.hides_passwords() { hide_secrets(plugins, config) } else { config.clone() }
+}
+
+/// Returns a connector's or a task's config without its secrets. References stay.
+pub(super) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties {
+    let connector = config.get("connector.class").and_then(|class| plugins.connector(class).ok());
+    let parts = parts(plugins, config);
+    let named = parts.iter().filter_map(|part| Some((part.prefix.as_str(), *part.plugin.as_ref().ok()?)));
+    let mut types = BTreeMap::new();
+    for (prefix, plugin) in connector.map(|plugin| ("", plugin)).into_iter().chain(named) {
+        types.extend((plugin.config_def)().keys().iter().map(|key| (format!("{prefix}{}", key.facts().name), key.facts().ty)));
+    }
+    let shown = |key: &str, value: &str| match types.get(key).map_or_else(|| is_named_as_secret(key), |ty| *ty == ConfigType::Password) {
+        true if !value.trim().is_empty() && !has_only_references(key, value) => HIDDEN.to_owned(),
+        _ => without_logins(value),
+    };
+    config.iter().map(|(key, value)| (key.clone(), shown(key, value))).collect()
+}
+
+/// Returns the secrets that stand in a config: its passwords, and those in its URLs.
+pub(super) fn secrets_in<'a>(config: &'a Properties, shown: &Properties) -> Vec<&'a str> {
+    let of_value = |(value, shown): (&'a String, &String)| match shown.as_str() {
+        HIDDEN => vec![value.trim()],
+        _ => logins(value).into_iter().map(|range| &value[range]).collect(),
+    };
+    config.values().zip(shown.values()).flat_map(of_value).collect()
+}
+
+/// Puts back the secrets of `stored` that `config` has in their hidden form, so that a user can read
+/// a config, edit it and send it back. Validation refuses a value that is still hidden.
+///
+/// After a change of where or how the connector connects it puts back none. A typo, or a user who must
+/// not know a password, would otherwise send it to another server.
+pub fn restore_secrets(plugins: &Plugins, config: &mut Properties, stored: &Properties) {
+    restore_hidden(config, stored, &hide_secrets(plugins, stored));
+}
+
+/// `hidden` is how `stored` is shown.
+pub(super) fn restore_hidden(config: &mut Properties, stored: &Properties, hidden: &Properties) {
+    let is_changed = |key: &String| config.get(key) != hidden.get(key) && config.get(key) != stored.get(key);
+    if config.iter().chain(stored).any(|(key, value)| says_where(key, value) && is_changed(key)) {
+        return;
+    }
+    for ((key, shown), secret) in hidden.iter().zip(stored.values()) {
+        if let Some(value) = config.get_mut(key).filter(|value| *value == shown) {
+            value.clone_from(secret);
+        }
+    }
+}

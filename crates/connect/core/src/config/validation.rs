@@ -1,0 +1,374 @@
+//! Checks a connector's config: each key by itself, the rules between keys, and last what the
+//! connector says.
+//!
+//! Source: `AbstractHerder.validateConnectorConfig`, `DistributedHerder`, `SinkConnectorConfig`.
+//!
+//! Differs: a key that has no effect gets a warning, and a near miss of a key refuses a new config.
+
+use std::time::Duration;
+
+use ottla_connect_api::internal::{Factory, PluginFacts};
+use ottla_connect_api::{ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Properties, Result};
+use ottla_connect_rest::secrets::HIDDEN;
+use ottla_resource_limits::polled_aside;
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::topic_name;
+use ottla_wire::internal::Collect;
+
+use super::adaptation::Adapted;
+use super::clients::{Clients, is_override};
+use super::connector::{connector, make};
+use super::connector_keys::{self, OF_TRANSFORMS, RUNTIME, version};
+use super::infos::{ConfigInfos, Info};
+use super::layout::{CONVERTERS, MAX_ALIASES, Part, items, parts};
+use super::references::Resolved;
+use super::remark::{Remark, Weight};
+use super::secrets::shown_config;
+use super::topic_creation::{self, TopicCreation};
+use super::unknown_keys::{Owner, is_comment, is_leftover, remark_on_runtime};
+use super::worker::{Mode, WorkerConfig};
+use crate::plugins::{PLUGIN_VERSION, PluginType, Plugins, guarded};
+
+/// How long a connector may ask the other system. A REST request may take 90 seconds.
+const CONNECTOR_LIMIT: Duration = Duration::from_secs(60);
+/// The most keys of a config. It bounds the search for similar names.
+const MAX_KEYS: usize = 10_000;
+
+const TYPE: ConfigKey = ConfigKey::new("type", ConfigType::Class, "The class of the plugin.").required();
+
+/// Checks a config, and lets the connector ask the other system. Fails only if `connector.class`
+/// names no connector, or the config is too large.
+pub async fn validate(worker: &WorkerConfig, plugins: &Plugins, raw: &Properties) -> Result<ConfigInfos> {
+    // A config may be large, and may name a file that never answers.
+    polled_aside(validate_here(worker, plugins, raw)).await
+}
+
+async fn validate_here(worker: &WorkerConfig, plugins: &Plugins, raw: &Properties) -> Result<ConfigInfos> {
+    let resolved = Resolved::new(worker, raw).await?.hiding_passwords(plugins);
+    let redacted = |error| resolved.redactor.redact_error(&error);
+    let (mut infos, adapted) = guarded(async { Validation::run(worker, plugins, &resolved, Age::New) }).await.map_err(redacted)?;
+    if infos.errors().is_empty() {
+        let asked = guarded(ask_connector(connector(plugins, &resolved.properties)?, &adapted));
+        let failure =
+            |reason: String| vec![ConfigProblem::new("connector.class", format!("The connector cannot check its config: {reason}"))];
+        let problems = match tokio::time::timeout(CONNECTOR_LIMIT, asked).await {
+            Ok(Ok(problems)) => problems,
+            Ok(Err(error)) => failure(error.to_string()),
+            Err(_) => failure(format!("it got no answer within {} seconds", CONNECTOR_LIMIT.as_secs())),
+        };
+        problems.into_iter().for_each(|problem| infos.add(problem));
+    }
+    infos.finish(&shown_config(worker, plugins, raw), &resolved.redactor);
+    Ok(infos)
+}
+
+/// Checks a stored config without asking the other system, and returns its warnings. Another worker
+/// may have accepted it.
+pub fn check(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<Vec<String>> {
+    let (infos, _) = Validation::run(worker, plugins, resolved, Age::Stored)?;
+    match infos.errors().join(" ") {
+        errors if errors.is_empty() => Ok(infos.warnings().into_iter().map(str::to_owned).collect()),
+        errors => Err(ConnectError::config(errors)),
+    }
+}
+
+/// Returns all that is wrong with a stored config, without asking the other system.
+pub(super) fn without_asking(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved) -> Result<ConfigInfos> {
+    Ok(Validation::run(worker, plugins, resolved, Age::Stored)?.0)
+}
+
+async fn ask_connector(plugin: &PluginFacts, properties: &Properties) -> Result<Vec<ConfigProblem>> {
+    let config = (plugin.config_def)().parse(properties)?;
+    Ok(match &plugin.factory {
+        Factory::Source(make) => make().validate(&config).await,
+        Factory::Sink(make) => make().validate(&config).await,
+        _ => Vec::new(),
+    })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Age {
+    New,
+    Stored,
+}
+
+struct Validation<'a> {
+    worker: &'a WorkerConfig,
+    plugins: &'a Plugins,
+    config: &'a Properties,
+    age: Age,
+    infos: ConfigInfos,
+}
+
+impl<'a> Validation<'a> {
+    /// Returns the result, and the config as the plugins read it.
+    fn run(worker: &WorkerConfig, plugins: &Plugins, resolved: &Resolved, age: Age) -> Result<(ConfigInfos, Properties)> {
+        let given = &resolved.properties;
+        if given.len() > MAX_KEYS {
+            return Err(ConnectError::config(format!("Connector config has {} keys, and may have {MAX_KEYS}", given.len())));
+        }
+        let plugin = connector(plugins, given)?;
+        let Adapted { properties, remarks, old_names, .. } = Adapted::new(plugins, plugin, given);
+        let mut this = Validation { worker, plugins, config: &properties, age, infos: ConfigInfos::new(&given["connector.class"], plugin) };
+        this.infos.old_names = old_names;
+        this.check_all(plugin, resolved);
+        remarks.into_iter().for_each(|remark| this.remark(remark));
+        let infos = this.infos;
+        Ok((infos, properties))
+    }
+
+    fn check_all(&mut self, plugin: &PluginFacts, resolved: &Resolved) {
+        let (worker, config, ty) = (self.worker, self.config, PluginType::of(plugin));
+        let (common, own) = (connector_keys::definition(ty), (plugin.config_def)());
+        let mut problems = common.problems(config);
+        problems.extend(own.problems(config));
+        problems.retain(|problem| !resolved.problems.iter().any(|unresolved| unresolved.key == problem.key));
+        problems.extend(resolved.problems.iter().cloned());
+        problems.extend(Clients { worker, connector: config }.problems());
+        problems.into_iter().for_each(|problem| self.infos.add(problem));
+        let parts = parts(self.plugins, config);
+        self.check_common();
+        parts.iter().for_each(|part| self.check_part(part, &parts));
+        match ty {
+            PluginType::Sink => self.check_sink(),
+            _ => self.check_source(plugin),
+        }
+        let known = common.with_all(&own);
+        let owner = Owner { config, prefix: "", class: plugin.class, definition: &known };
+        for key in config.keys().filter(|key| !known.has(key) && !parts.iter().any(|part| key.starts_with(&part.prefix))) {
+            self.check_other(key, ty, &owner);
+        }
+    }
+
+    fn remark(&mut self, Remark { weight, problem }: Remark) {
+        match (weight, self.age) {
+            (Weight::RefusesAll, _) | (Weight::RefusesNew, Age::New) => self.infos.add(problem),
+            _ => self.infos.warn(problem),
+        }
+    }
+
+    fn refuse(&mut self, key: &str, message: impl Into<String>) {
+        self.infos.add(ConfigProblem::new(key, message));
+    }
+
+    fn text(&self, key: &str) -> &'a str {
+        self.config.get(key).map_or("", |text| text.trim())
+    }
+
+    fn classes(&self, ty: PluginType) -> Vec<&'static str> {
+        self.plugins.iter().filter(|plugin| PluginType::of(plugin) == ty).map(|plugin| plugin.class).collect()
+    }
+
+    fn check_common(&mut self) {
+        for (key, ty) in CONVERTERS {
+            let class = self.worker.values().string(key);
+            let (classes, default) = (self.classes(ty), self.plugins.find(ty, class).map_or(class, |plugin| plugin.class).to_owned());
+            let info = &mut self.infos.infos[key];
+            (info.recommended, info.default) = (classes, Some(default));
+        }
+        for (_, info) in self.infos.infos.iter_mut().filter(|(name, _)| name.ends_with(".plugin.version")) {
+            info.recommended = vec![PLUGIN_VERSION];
+        }
+        for key in ["transforms", "predicates", "topic.creation.groups"] {
+            let count = items(self.config, key).count();
+            if count > MAX_ALIASES {
+                self.refuse(key, format!("{key} has {count} aliases, and may have {MAX_ALIASES}."));
+            } else if items(self.config, key).collect_set().len() < count {
+                self.refuse(key, format!("Invalid value {} for configuration {key}: Duplicate alias provided.", self.text(key)));
+            }
+        }
+        for (key, least) in [("errors.restart.delay.max.ms", 1), ("transaction.boundary.interval.ms", 0)] {
+            if let Some(number) = self.text(key).parse::<i64>().ok().filter(|number| *number < least) {
+                self.refuse(key, format!("Invalid value {number} for configuration {key}: Value must be at least {least}"));
+            }
+        }
+        for (key, _) in self.config.iter().filter(|(_, value)| value.contains(HIDDEN)) {
+            self.refuse(key, format!("{key} has the text {HIDDEN} in place of a secret. Write the secret, or a reference to it: a stored one is kept only while the address and the TLS stay the same."));
+        }
+    }
+
+    fn check_part(&mut self, part: &Part<'_>, parts: &[Part<'_>]) {
+        let (prefix, settings) = (&part.prefix, part.settings(self.config));
+        let mut definition = part.plugin.as_ref().map(|plugin| (plugin.config_def)()).unwrap_or_default();
+        let group = match part.ty {
+            PluginType::Transformation => Some(format!("Transforms: {}", part.alias)),
+            PluginType::Predicate => Some(format!("Predicates: {}", part.alias)),
+            _ => None,
+        };
+        if let Some(group) = &group {
+            let label =
+                format!("{} type for {}", if part.ty == PluginType::Predicate { "Predicate" } else { "Transformation" }, part.alias);
+            let mut info = Info::of(TYPE.facts()).placed(group, 0, "LONG", &label);
+            info.recommended = self.classes(part.ty);
+            self.infos.infos.entry(part.class_key.clone()).or_insert(info);
+            definition = definition.with_keys(&[version("plugin.version")]);
+        }
+        let class = match &part.plugin {
+            Ok(plugin) => plugin.class,
+            Err(error) => return self.refuse(&part.class_key, error.to_string()),
+        };
+        if part.ty == PluginType::Transformation {
+            definition = definition.with_keys(OF_TRANSFORMS);
+            self.check_predicate_of(prefix, &settings);
+        }
+        for (order, key) in (1..).zip(definition.keys()) {
+            let (info, name) = (Info::of(key.facts()), key.facts().name);
+            let info = if let Some(group) = &group { info.placed(group, order, "NONE", name) } else { info };
+            self.infos.infos.entry(format!("{prefix}{name}")).or_insert(info);
+        }
+        let problems = definition.problems(&settings);
+        let is_complete = problems.is_empty();
+        // An alias may begin with another alias and a dot.
+        let is_of_another =
+            |key: &str| parts.iter().any(|it| it.prefix.len() > prefix.len() && format!("{prefix}{key}").starts_with(&it.prefix));
+        let is_known = |key: &str| definition.has(key) || if group.is_some() { key == "type" } else { is_leftover(self.plugins, key) };
+        let owner = Owner { config: self.config, prefix, class, definition: &definition };
+        let remarks: Vec<_> = settings.keys().filter(|key| !is_known(key) && !is_of_another(key)).map(|key| owner.remark_on(key)).collect();
+        remarks.into_iter().for_each(|remark| self.remark(remark));
+        for ConfigProblem { key, message } in problems {
+            // The message has to name the key as the user wrote it.
+            let message = message.replacen(&format!("configuration {key}"), &format!("configuration {prefix}{key}"), 1);
+            let message = message.replacen(&format!("configuration \"{key}"), &format!("configuration \"{prefix}{key}"), 1);
+            self.refuse(&format!("{prefix}{key}"), message);
+        }
+        if is_complete && let Err(error) = make(part, self.config) {
+            let blamed = blamed_key(&definition, &error.to_string(), group.is_some());
+            let key = blamed.map_or_else(|| part.class_key.clone(), |name| format!("{prefix}{name}"));
+            self.refuse(&key, error.context(prefix.trim_end_matches('.')).to_string());
+        }
+    }
+
+    fn check_predicate_of(&mut self, prefix: &str, settings: &Properties) {
+        let (predicate, negate) = (format!("{prefix}predicate"), format!("{prefix}negate"));
+        match self.text(&predicate) {
+            "" if settings.get("negate").is_some_and(|negate| negate.trim().eq_ignore_ascii_case("true")) => {
+                let message =
+                    format!("Config '{negate}' was provided but there is no config '{predicate}' defining a predicate to be negated.");
+                self.refuse(&negate, message);
+            }
+            // The transform would apply to all records, and `Filter` would drop them.
+            "" if settings.contains_key("predicate") => {
+                self.refuse(&predicate, format!("{predicate} is empty. Name a predicate, or remove the key to transform every record."));
+            }
+            alias if !alias.is_empty() && !items(self.config, "predicates").any(|listed| listed == alias) => {
+                self.refuse(&predicate, format!("{predicate} names {alias}, which predicates does not list."));
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks a key that no definition has.
+    fn check_other(&mut self, key: &str, ty: PluginType, owner: &Owner<'_>) {
+        let of_converter = CONVERTERS.iter().find_map(|(class, ty)| Some((*class, *ty, key.strip_prefix(class)?.strip_prefix('.')?)));
+        let of_alias =
+            ["transforms", "predicates"].into_iter().find(|list| key.strip_prefix(list).is_some_and(|rest| rest.starts_with('.')));
+        let is_source = ty == PluginType::Source;
+        let remark = if is_override(key) || (is_source && TopicCreation::has(self.config, key)) {
+            self.infos.infos.entry(key.to_owned()).or_default();
+            return;
+        } else if let Some((class_key, ty, setting)) = of_converter {
+            if self.is_harmless(class_key, ty, setting) {
+                return;
+            }
+            Remark::new(Weight::Warning, key, format!("{key} has no effect unless the connector also sets {class_key}."))
+        } else if is_comment(key) {
+            return;
+        } else if key == RUNTIME {
+            remark_on_runtime(self.text(key))
+        } else if key == "topic.creation.enable" {
+            if self.text(key).eq_ignore_ascii_case(&self.worker.values().boolean(key).to_string()) {
+                return;
+            }
+            Remark::idle(key, "it is a key of the worker")
+        } else if let Some(list) = of_alias.or((is_source && key.starts_with(topic_creation::PREFIX)).then_some("topic.creation.groups")) {
+            Remark::new(Weight::Warning, key, format!("{key} has no effect, because {list} does not list its alias."))
+        } else if is_source && key.starts_with("errors.deadletterqueue.") {
+            Remark::idle(key, "only a sink has a dead letter queue")
+        } else if !is_source && key.starts_with(topic_creation::PREFIX) {
+            Remark::idle(key, "only a source creates topics")
+        } else {
+            owner.remark_on(key)
+        };
+        self.remark(remark);
+    }
+
+    /// Returns whether the worker's converter does what a connector's setting for it says, or has no
+    /// use for the setting. Java ignores all such settings, and its users wonder why.
+    fn is_harmless(&self, class_key: &str, ty: PluginType, setting: &str) -> bool {
+        let (values, key) = (self.worker.values(), format!("{class_key}.{setting}"));
+        let definition = self.plugins.find(ty, values.string(class_key)).map(|plugin| (plugin.config_def)()).unwrap_or_default();
+        let default = definition.keys().iter().find(|it| it.facts().name == setting).and_then(|it| it.facts().default);
+        let effective = values.originals().get(&key).map(|text| text.trim()).or(default);
+        self.worker.like_kafka()
+            || effective.is_some_and(|text| text.eq_ignore_ascii_case(self.text(&key)))
+            || (!definition.has(setting) && is_leftover(self.plugins, setting))
+    }
+
+    fn check_sink(&mut self) {
+        let (topics, regex) = (items(self.config, "topics").collect::<Vec<_>>(), self.text("topics.regex"));
+        let dead = self.text("errors.deadletterqueue.topic.name");
+        if topics.is_empty() == regex.is_empty() {
+            let both = "topics and topics.regex are mutually exclusive options, but both are set.";
+            for key in ["topics", "topics.regex"] {
+                self.refuse(key, if regex.is_empty() { "Must configure one of topics or topics.regex" } else { both });
+            }
+        }
+        if let Some(reason) = topics.iter().find_map(|topic| topic_name::validate(topic).err()) {
+            self.refuse("topics", format!("{reason}. A regular expression belongs in topics.regex."));
+        }
+        if topics.contains(&dead) {
+            let listed = format!("the list of topics ('topics=[{}]')", topics.join(", "));
+            self.refuse("topics", format!("The DLQ topic '{dead}' may not be included in {listed} consumed by the connector"));
+        }
+        if !dead.is_empty() && Pattern::whole(regex).is_ok_and(|pattern| pattern.is_match(dead).unwrap_or(false)) {
+            let matched = format!("the regex for the topics ('topics.regex={regex}')");
+            self.refuse("topics.regex", format!("The DLQ topic '{dead}' may not be matched by {matched} consumed by the connector"));
+        }
+        let group = Clients { worker: self.worker, connector: self.config }.group();
+        if self.worker.mode() == Mode::Distributed && group == self.worker.values().string("group.id") {
+            let key = if self.config.contains_key("consumer.override.group.id") { "consumer.override.group.id" } else { "name" };
+            self.refuse(key, format!("Consumer group {group} conflicts with Connect worker group {group}"));
+        }
+    }
+
+    fn check_source(&mut self, plugin: &PluginFacts) {
+        if let Err(problem) = TopicCreation::parse(self.config) {
+            self.infos.add(problem);
+        }
+        let (support, boundary, topic) = ("exactly.once.support", "transaction.boundary", "offsets.storage.topic");
+        let is_required = self.text(support).eq_ignore_ascii_case("required");
+        if is_required && !self.worker.exactly_once() {
+            self.refuse(support, "This worker does not have exactly-once source support enabled.");
+        }
+        if self.config.contains_key(topic) && !self.infos.has_error(topic) {
+            let is_taken = |key| self.worker.values().string(key) == self.text(topic);
+            if self.worker.mode() == Mode::Standalone {
+                self.remark(Remark::idle(topic, "a standalone worker keeps offsets in a file"));
+            } else if ["config.storage.topic", "status.storage.topic"].into_iter().any(is_taken) {
+                self.refuse(topic, format!("{topic} names a topic in which the workers keep other things."));
+            }
+        }
+        let (Factory::Source(make), Ok(config)) = (&plugin.factory, (plugin.config_def)().parse(self.config)) else { return };
+        if is_required && !make().supports_exactly_once(&config) {
+            self.refuse(support, "The connector does not support exactly-once semantics with the provided configuration.");
+        }
+        if self.text(boundary).eq_ignore_ascii_case("connector") && !make().defines_transactions(&config) {
+            let message = "The connector does not support connector-defined transaction boundaries with the given configuration. \
+                           Please reconfigure it to use a different transaction boundary definition.";
+            self.refuse(boundary, message);
+        }
+    }
+}
+
+/// Returns the key that a form should mark for a plugin's error: one that the message names as a key,
+/// or else the only one that a transform or predicate requires.
+fn blamed_key(definition: &ConfigDef, message: &str, is_aliased: bool) -> Option<&'static str> {
+    let keys = || definition.keys().iter().map(ConfigKey::facts);
+    let is_named = |name: &str| {
+        let forms = [format!("configuration {name}:"), format!("'{name}'"), format!("{name}: ")];
+        forms.iter().any(|form| message.contains(form)) || (name.contains('.') && message.contains(name))
+    };
+    let named = keys().map(|key| key.name).filter(|name| is_named(name)).max_by_key(|name| name.len());
+    let required: Vec<_> = keys().filter(|key| key.required).map(|key| key.name).collect();
+    named.or(required.first().copied().filter(|_| is_aliased && required.len() == 1))
+}

@@ -1,0 +1,216 @@
+//! The configs of a cluster, as the records of the config topic leave them. It is pure.
+//!
+//! The configs of a connector's tasks change together, when a commit record follows them. If a
+//! leader dies before that record, compaction may remove part of the set that was committed before.
+//! A worker that reads such a topic sees a connector without tasks, until the connector's worker
+//! has stored them again: see [`ConfigState::needs_task_configs`].
+//!
+//! Source: `KafkaConfigBackingStore`, `ClusterConfigState`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_connect_api::Properties;
+use ottla_connect_rest::bodies::TargetState;
+use ottla_wire::internal::Collect;
+
+use super::config_record::{ConfigRecord, SessionKey};
+use super::job::{Job, Jobs};
+
+/// The offset after a record, which is how workers tell each other how far they have read.
+pub type Revision = i64;
+
+#[derive(Clone, Default)]
+pub struct StoredConnector {
+    pub config: Properties,
+    pub revision: Revision,
+    /// Empty if the last commit lacks a config.
+    pub tasks: Vec<Properties>,
+    /// Of the last commit; zero if there is none.
+    pub tasks_revision: Revision,
+    is_incomplete: bool,
+    /// The config at the last commit, if another has followed.
+    earlier_config: Option<Properties>,
+}
+
+impl StoredConnector {
+    /// Returns the config that goes with the configs of the tasks.
+    pub fn config_of_tasks(&self) -> &Properties {
+        self.earlier_config.as_ref().unwrap_or(&self.config)
+    }
+
+    /// Returns whether the tasks were made for another config. A commit may arrive after the next
+    /// config, and then only the class in a task's config tells.
+    pub fn has_outdated_tasks(&self) -> bool {
+        let class = self.tasks.first().and_then(|task| task.get("connector.class"));
+        self.earlier_config.as_ref().is_some_and(|earlier| *earlier != self.config)
+            || class.is_some_and(|class| Some(class) != self.config.get("connector.class"))
+    }
+
+    pub fn task_count(&self) -> u32 {
+        u32::try_from(self.tasks.len()).unwrap_or(u32::MAX)
+    }
+}
+
+/// The last task count record of a connector.
+#[derive(Clone, Copy)]
+pub struct Fenced {
+    pub tasks: u32,
+    pub revision: Revision,
+}
+
+#[derive(Clone, Default)]
+pub struct ConfigState {
+    /// Of the last record.
+    pub revision: Revision,
+    /// Of the last record that calls for a rebalance.
+    pub rebalance_revision: Revision,
+    pub connectors: BTreeMap<String, Arc<StoredConnector>>,
+    pub session_key: Option<SessionKey>,
+    /// An entry outlasts its connector, because the producers of its tasks may too.
+    pub fenced: BTreeMap<String, Fenced>,
+    /// An entry may precede its connector.
+    target_states: BTreeMap<String, TargetState>,
+    uncommitted: BTreeMap<String, BTreeMap<u32, Properties>>,
+}
+
+impl ConfigState {
+    pub fn apply(&mut self, revision: Revision, record: ConfigRecord) {
+        self.revision = revision;
+        match record {
+            ConfigRecord::Connector(name, Some(config)) => {
+                if !self.connectors.contains_key(&name) {
+                    self.rebalance_revision = revision;
+                }
+                let connector = Arc::make_mut(self.connectors.entry(name).or_default());
+                let earlier = std::mem::replace(&mut connector.config, config);
+                connector.earlier_config.get_or_insert(earlier);
+                connector.revision = revision;
+            }
+            ConfigRecord::Connector(name, None) => {
+                self.uncommitted.remove(&name);
+                if self.connectors.remove(&name).is_some() {
+                    self.rebalance_revision = revision;
+                }
+            }
+            ConfigRecord::TargetState(name, Some(state)) => drop(self.target_states.insert(name, state)),
+            ConfigRecord::TargetState(name, None) => drop(self.target_states.remove(&name)),
+            ConfigRecord::Task(name, task, config) => drop(self.uncommitted.entry(name).or_default().insert(task, config)),
+            ConfigRecord::Commit(name, count) => self.commit(&name, count),
+            ConfigRecord::TaskCount(name, tasks) => drop(self.fenced.insert(name, Fenced { tasks, revision })),
+            ConfigRecord::SessionKey(key) => self.session_key = Some(key),
+            ConfigRecord::Restart(_) | ConfigRecord::LogLevel { .. } => {}
+        }
+    }
+
+    fn commit(&mut self, name: &str, count: u32) {
+        // Compaction leaves the configs of tasks that an earlier commit had beyond this count.
+        let mut written = self.uncommitted.remove(name).unwrap_or_default();
+        let Some(connector) = self.connectors.get_mut(name).map(Arc::make_mut) else { return };
+        let tasks: Option<Vec<_>> = (0..count).map(|task| written.remove(&task)).collect();
+        connector.is_incomplete = tasks.is_none();
+        connector.tasks = tasks.unwrap_or_default();
+        connector.tasks_revision = self.revision;
+        connector.earlier_config = None;
+        self.rebalance_revision = self.revision;
+    }
+
+    pub fn target_state(&self, connector: &str) -> TargetState {
+        self.target_states.get(connector).copied().unwrap_or(TargetState::Started)
+    }
+
+    /// Returns whether a connector that is created under this name would inherit a target state. A
+    /// leader that dies between two records leaves one behind.
+    pub fn has_target_state(&self, connector: &str) -> bool {
+        self.target_states.contains_key(connector)
+    }
+
+    /// Returns the revision of a job's config, if it has one.
+    pub fn revision_of(&self, job: &Job) -> Option<Revision> {
+        let connector = self.connectors.get(&job.connector)?;
+        match job.task {
+            None => Some(connector.revision),
+            Some(task) => (task < connector.task_count()).then_some(connector.tasks_revision),
+        }
+    }
+
+    /// Returns all connectors and tasks.
+    pub fn jobs(&self) -> Jobs {
+        let of_connectors = self.connectors.iter().map(|(name, connector)| {
+            std::iter::once(Job::connector(name)).chain((0..connector.task_count()).map(|task| Job::task(name, task)))
+        });
+        of_connectors.flatten().collect_set()
+    }
+
+    /// Returns whether these configs, which a running connector wants for its tasks, have to be
+    /// stored. Equal ones have to if compaction could take the stored ones from a new worker, which
+    /// is so if the connector's record, or a task's without a commit, follows them.
+    pub fn needs_task_configs(&self, name: &str, configs: &[Properties]) -> bool {
+        let Some(connector) = self.connectors.get(name).filter(|_| self.target_state(name) == TargetState::Started) else { return false };
+        let is_at_risk = connector.tasks_revision < connector.revision || self.uncommitted.contains_key(name);
+        connector.is_incomplete || connector.tasks != configs || is_at_risk
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::storage::test_log::{TestLog, config, task_records};
+
+    #[test]
+    fn task_configs_count_only_after_their_commit() {
+        let mut log = TestLog::default();
+        log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
+        log.append(task_records("a", &[config(1), config(2)]));
+        log.append([ConfigRecord::Task("a".into(), 0, config(3))]);
+        assert_eq!(log.read().connectors["a"].tasks, [config(1), config(2)]);
+        assert!(log.read().needs_task_configs("a", &[config(1), config(2)]));
+        log.compact();
+        assert_eq!(log.read().jobs(), [Job::connector("a")].into());
+        assert!(log.read().needs_task_configs("a", &[]));
+    }
+
+    #[test]
+    fn a_commit_of_two_billion_tasks_costs_nothing() {
+        let mut log = TestLog::default();
+        log.append([ConfigRecord::Connector("a".into(), Some(config(0))), ConfigRecord::Commit("a".into(), u32::MAX)]);
+        assert_eq!(log.read().jobs().len(), 1);
+    }
+
+    #[test]
+    fn the_tasks_of_a_deleted_connector_do_not_return_with_its_name() {
+        let mut log = TestLog::default();
+        log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
+        log.append(task_records("a", &[config(1)]));
+        log.append([ConfigRecord::Connector("a".into(), None), ConfigRecord::Connector("a".into(), Some(config(2)))]);
+        assert_eq!(log.read().jobs().len(), 1);
+        log.compact();
+        assert_eq!(log.read().jobs().len(), 1);
+    }
+
+    proptest! {
+        /// Each step writes a connector, or a set of task configs of which only a part may arrive.
+        #[test]
+        fn compaction_never_mixes_two_sets_and_loses_one_only_when_it_will_be_stored_again(
+            steps in prop::collection::vec((any::<bool>(), 0..4_usize, 0..8_usize), 1..12),
+        ) {
+            let mut log = TestLog::default();
+            log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
+            for (step, (is_connector, count, arrived)) in (1..).zip(steps) {
+                match is_connector {
+                    true => log.append([ConfigRecord::Connector("a".into(), Some(config(step)))]),
+                    false => log.append(task_records("a", &vec![config(step); count]).into_iter().take(arrived)),
+                }
+            }
+            let whole = log.read();
+            log.compact();
+            let (tasks, compacted) = (&whole.connectors["a"].tasks, log.read());
+            if compacted.connectors["a"].tasks != *tasks {
+                prop_assert!(compacted.connectors["a"].tasks.is_empty());
+                prop_assert!(whole.needs_task_configs("a", tasks) && compacted.needs_task_configs("a", tasks));
+            }
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Keeps the configs of connectors and tasks: in memory for a standalone worker, and in the config
+//! topic for a cluster.
+//!
+//! Invariant: only a record that was read back changes the state, so all workers see the same
+//! changes in the same order.
+//!
+//! Source: `KafkaConfigBackingStore`, `MemoryConfigBackingStore`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ottla_client::{ClientConfig, ClientError, ClientKind, ConsumerRecord, Producer};
+use ottla_connect_api::{ConnectError, Result};
+use serde_json::Value;
+use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, watch};
+use tracing::warn;
+
+use super::config_record::{ConfigRecord, RestartRequest};
+use super::config_state::{ConfigState, Revision};
+use super::failure::failure;
+use super::log::{KeyValue, LogClients, TopicLog, config_with, send_all, start_producer};
+use super::topic::InternalTopic;
+
+/// The transaction of a leader that was killed keeps a starting worker from the end of the topic,
+/// so it times out soon.
+const TRANSACTIONAL: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "true"), ("transaction.timeout.ms", "10000")];
+
+/// What a worker has to act on once. Records from before its start cause none.
+pub enum Notice {
+    Restart(RestartRequest),
+    LogLevel {
+        logger: String,
+        level: String,
+    },
+    /// The topic no longer continues what was read from it.
+    LostRecords,
+}
+
+struct Reader {
+    state: watch::Sender<Arc<ConfigState>>,
+    notices: mpsc::UnboundedSender<Notice>,
+    has_caught_up: AtomicBool,
+}
+
+impl Reader {
+    fn apply(&self, state: &mut ConfigState, revision: Revision, record: ConfigRecord) {
+        match record.clone() {
+            ConfigRecord::Restart(request) => self.notify(Notice::Restart(request)),
+            ConfigRecord::LogLevel { logger, level } => self.notify(Notice::LogLevel { logger, level }),
+            _ => {}
+        }
+        state.apply(revision, record);
+    }
+
+    fn notify(&self, notice: Notice) {
+        if self.has_caught_up.load(Ordering::Acquire) {
+            let _ = self.notices.send(notice);
+        }
+    }
+
+    fn read(&self, state: &mut ConfigState, record: &ConsumerRecord) {
+        if record.offset < state.revision {
+            return self.notify(Notice::LostRecords);
+        }
+        let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
+        let value = record.value.as_deref().map_or(Ok(Value::Null), serde_json::from_slice);
+        // Java counts every record that is JSON, and the workers of a group must agree.
+        if value.is_ok() {
+            state.revision = record.offset + 1;
+        }
+        match value.ok().and_then(|value| ConfigRecord::decode(&key, &value)) {
+            Some(decoded) => self.apply(state, record.offset + 1, decoded),
+            None => warn!("skipping the record at offset {} of the topic {}, which is not one of Connect's", record.offset, record.topic),
+        }
+    }
+}
+
+struct Topic {
+    name: String,
+    log: TopicLog,
+    /// The config of the leader's producer, if that writes in transactions.
+    transactional: Option<ClientConfig>,
+}
+
+/// The transactional producer, and the term of leadership in which it fenced its predecessors.
+type Claim = Option<(u64, Producer)>;
+
+pub struct ConfigStore {
+    reader: Arc<Reader>,
+    topic: Option<Topic>,
+    claim: Arc<Mutex<Claim>>,
+}
+
+impl ConfigStore {
+    pub fn in_memory(notices: mpsc::UnboundedSender<Notice>) -> ConfigStore {
+        let reader = Arc::new(Reader { state: watch::Sender::default(), notices, has_caught_up: AtomicBool::new(true) });
+        ConfigStore { reader, topic: None, claim: Arc::default() }
+    }
+
+    /// Creates or checks the topic, and reads it to its end. With a transactional id, the leader
+    /// writes in transactions, and so fences the leaders before it.
+    pub async fn open(
+        topic: &InternalTopic,
+        clients: &LogClients,
+        transactional_id: Option<&str>,
+        notices: mpsc::UnboundedSender<Notice>,
+    ) -> Result<ConfigStore> {
+        let of_leader =
+            |(id, properties)| config_with(ClientKind::Producer, properties, &[TRANSACTIONAL, &[("transactional.id", id)]].concat());
+        let transactional = transactional_id.zip(clients.producer.as_ref()).map(of_leader).transpose()?;
+        let reader = Arc::new(Reader { state: watch::Sender::default(), notices, has_caught_up: AtomicBool::new(false) });
+        let of_log = Arc::clone(&reader);
+        let apply = move |records: &[ConsumerRecord]| {
+            of_log.state.send_modify(|state| records.iter().for_each(|record| of_log.read(Arc::make_mut(state), record)));
+        };
+        let log = TopicLog::open(topic, clients, Box::new(apply)).await?;
+        if log.partition_count() != 1 {
+            return Err(ConnectError::config(format!(
+                "the topic {}, which {} names, has {} partitions, but configs need the order of a single one; name another topic, or \
+                 delete this one if it is empty",
+                topic.name,
+                topic.key,
+                log.partition_count()
+            )));
+        }
+        log.read_to_end().await?;
+        reader.has_caught_up.store(true, Ordering::Release);
+        Ok(ConfigStore { reader, topic: Some(Topic { name: topic.name.clone(), log, transactional }), claim: Arc::default() })
+    }
+
+    pub fn snapshot(&self) -> Arc<ConfigState> {
+        Arc::clone(&self.reader.state.borrow())
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<Arc<ConfigState>> {
+        self.reader.state.subscribe()
+    }
+
+    /// Returns a state that has all that was written before this call. Callers limit its time.
+    pub async fn refresh(&self) -> Result<Arc<ConfigState>> {
+        if let Some(topic) = &self.topic {
+            topic.log.read_to_end().await?;
+        }
+        Ok(self.snapshot())
+    }
+
+    /// Writes what any worker may write, and reads it back.
+    pub async fn write(&self, records: Vec<ConfigRecord>) -> Result<()> {
+        match &self.topic {
+            Some(topic) => topic.log.write(&encode(&records)).await?,
+            None => self.reader.state.send_modify(|state| {
+                let state = Arc::make_mut(state);
+                records.into_iter().for_each(|record| self.reader.apply(state, state.revision + 1, record));
+            }),
+        }
+        self.refresh().await.map(drop)
+    }
+
+    /// Waits until no other writer of this worker checks or changes the configs.
+    pub async fn writer(self: &Arc<ConfigStore>) -> Writer {
+        Writer { store: Arc::clone(self), claim: Arc::clone(&self.claim).lock_owned().await }
+    }
+}
+
+/// The leader's right to check the state, and then to change it.
+pub struct Writer {
+    store: Arc<ConfigStore>,
+    claim: OwnedMutexGuard<Claim>,
+}
+
+impl Writer {
+    /// Fences the producers of earlier leaders, once in each term, and returns the latest state.
+    pub async fn claim(&mut self, term: u64) -> Result<Arc<ConfigState>> {
+        if let Some(Topic { name, transactional: Some(config), .. }) = &self.store.topic
+            && self.claim.as_ref().is_none_or(|(claimed, _)| *claimed != term)
+        {
+            let failed = |error| failure(format_args!("cannot become the writer of the topic {name}"), &error);
+            *self.claim = None;
+            let producer = start_producer(config).await.map_err(failed)?;
+            producer.init_transactions().await.map_err(failed)?;
+            *self.claim = Some((term, producer));
+        }
+        self.store.refresh().await
+    }
+
+    /// Writes each batch when the one before it is safe, and reads them back. It goes on if the
+    /// caller gives up, because an open transaction would block the readers of all workers.
+    pub async fn write(mut self, batches: Vec<Vec<ConfigRecord>>) -> Result<()> {
+        let writing = tokio::spawn(async move {
+            if let Some(Topic { name, transactional: Some(_), .. }) = &self.store.topic {
+                let (term, producer) = self.claim.take().ok_or_else(|| ConnectError::failed("this worker is not the leader"))?;
+                let written = write_in_transaction(&producer, name, &encode(&batches.concat())).await;
+                if let Err(error) = written {
+                    // This fails if the producer is fenced, and then the brokers have aborted.
+                    let _ = producer.abort_transaction().await;
+                    return Err(failure(format_args!("cannot write to the topic {name}"), &error));
+                }
+                *self.claim = Some((term, producer));
+                return self.store.refresh().await.map(drop);
+            }
+            for batch in batches.into_iter().filter(|batch| !batch.is_empty()) {
+                self.store.write(batch).await?;
+            }
+            Ok(())
+        });
+        writing.await.map_err(ConnectError::failed)?
+    }
+}
+
+fn encode(records: &[ConfigRecord]) -> Vec<KeyValue> {
+    records.iter().map(ConfigRecord::encode).collect()
+}
+
+async fn write_in_transaction(producer: &Producer, topic: &str, records: &[KeyValue]) -> Result<(), ClientError> {
+    producer.begin_transaction()?;
+    send_all(producer, topic, 1, records).await?;
+    producer.commit_transaction().await
+}

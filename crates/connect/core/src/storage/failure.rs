@@ -1,0 +1,13 @@
+//! Turns a client's error into one that tells a worker whether to try again.
+
+use std::fmt::Display;
+
+use ottla_client::ClientError;
+use ottla_connect_api::ConnectError;
+
+pub fn failure(doing: impl Display, error: &ClientError) -> ConnectError {
+    let is_passing = error.authentication().is_none()
+        && (matches!(error, ClientError::TimedOut { .. } | ClientError::Connect(_)) || error.recovery().is_retriable());
+    let message = format!("{doing}: {error}");
+    if is_passing { ConnectError::retriable(message) } else { ConnectError::failed(message) }
+}

@@ -1,0 +1,44 @@
+//! What a worker runs, and what has a status: a connector, or one of its tasks.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// A connector sorts before its tasks.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Job {
+    pub connector: String,
+    /// `None` for the connector itself.
+    pub task: Option<u32>,
+}
+
+pub type Jobs = BTreeSet<Job>;
+
+impl Job {
+    pub fn connector(name: &str) -> Job {
+        Job { connector: name.to_owned(), task: None }
+    }
+
+    pub fn task(connector: &str, task: u32) -> Job {
+        Job { connector: connector.to_owned(), task: Some(task) }
+    }
+
+    /// Returns the range of a connector and its tasks.
+    pub fn all_of(connector: &str) -> std::ops::RangeInclusive<Job> {
+        Job::connector(connector)..=Job::task(connector, u32::MAX)
+    }
+
+    /// Parses a task as the keys of records name it: `CONNECTOR-NUMBER`.
+    pub(super) fn parse_task(text: &str) -> Option<Job> {
+        let (connector, task) = text.rsplit_once('-')?;
+        Some(Job::task(connector, task.parse::<i32>().ok()?.unsigned_abs()))
+    }
+}
+
+impl fmt::Display for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.task {
+            Some(task) => write!(f, "{}-{task}", self.connector),
+            None => f.write_str(&self.connector),
+        }
+    }
+}

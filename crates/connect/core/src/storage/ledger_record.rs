@@ -1,0 +1,159 @@
+//! The entries of connectors' ledgers and their snapshots, as the status topic keeps them.
+//!
+//! Differs: Java has neither, and skips their records with a warning.
+
+use serde_json::{Value, json};
+
+/// Names an entry. Each task has its own, so that no two workers write one key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EntryKey {
+    pub table: String,
+    pub column: Option<String>,
+    pub kind: String,
+    /// `None` for the connector itself.
+    pub task: Option<u32>,
+}
+
+/// Where and when a discrepancy has occurred.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sighting {
+    /// `None` for a condition that a check has found.
+    pub offset: Option<String>,
+    /// Milliseconds since the epoch.
+    pub timestamp: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub problem: String,
+    pub cure: String,
+    /// Zero for a condition that a check has found.
+    pub count: u64,
+    pub first: Sighting,
+    pub last: Sighting,
+}
+
+impl Entry {
+    /// Returns the count that users see, in which a condition is one case.
+    pub fn cases(&self) -> u64 {
+        self.count.max(1)
+    }
+
+    /// Adds the cases of another entry. Finding a condition again changes only the texts.
+    pub fn add(&mut self, other: Entry) {
+        if other.first.timestamp < self.first.timestamp || (self.count == 0 && other.count > 0) {
+            self.first = other.first;
+        }
+        if other.last.timestamp >= self.last.timestamp {
+            (self.problem, self.cure) = (other.problem, other.cure);
+            if other.count > 0 {
+                self.last = other.last;
+            }
+        }
+        self.count = self.count.saturating_add(other.count);
+    }
+
+    pub fn to_json(&self) -> Value {
+        let sighting = |it: &Sighting| json!({"offset": it.offset, "timestamp": it.timestamp});
+        json!({"problem": self.problem, "cure": self.cure, "count": self.count, "first": sighting(&self.first), "last": sighting(&self.last)})
+    }
+
+    pub(super) fn from_json(json: &Value) -> Option<Entry> {
+        let sighting = |it: &Value| Some(Sighting { offset: text(&it["offset"]), timestamp: it["timestamp"].as_i64()? });
+        Some(Entry {
+            problem: text(&json["problem"])?,
+            cure: text(&json["cure"])?,
+            count: json["count"].as_u64()?,
+            first: sighting(&json["first"])?,
+            last: sighting(&json["last"])?,
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SnapshotState {
+    Waiting,
+    Running,
+    Done,
+    Failed,
+    Cancelled,
+}
+
+impl SnapshotState {
+    const ALL: [SnapshotState; 5] =
+        [SnapshotState::Waiting, SnapshotState::Running, SnapshotState::Done, SnapshotState::Failed, SnapshotState::Cancelled];
+
+    fn name(self) -> &'static str {
+        match self {
+            SnapshotState::Waiting => "WAITING",
+            SnapshotState::Running => "RUNNING",
+            SnapshotState::Done => "DONE",
+            SnapshotState::Failed => "FAILED",
+            SnapshotState::Cancelled => "CANCELLED",
+        }
+    }
+
+    pub fn has_ended(self) -> bool {
+        matches!(self, SnapshotState::Done | SnapshotState::Failed | SnapshotState::Cancelled)
+    }
+}
+
+/// A table that is read again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    pub table: String,
+    pub state: SnapshotState,
+    pub rows: u64,
+    pub error: Option<String>,
+    /// When it was last heard of, in milliseconds since the epoch.
+    pub timestamp: i64,
+    /// Whether the task got it as a signal, so that the worker only shows it.
+    pub is_signal: bool,
+}
+
+impl Snapshot {
+    pub fn to_json(&self) -> Value {
+        let Snapshot { table, state, rows, error, timestamp, is_signal } = self;
+        json!({"table": table, "state": state.name(), "rows": rows, "error": error, "timestamp": timestamp, "signal": is_signal})
+    }
+
+    pub(super) fn from_json(json: &Value) -> Option<Snapshot> {
+        Some(Snapshot {
+            table: text(&json["table"])?,
+            state: SnapshotState::ALL.into_iter().find(|state| json["state"] == state.name())?,
+            rows: json["rows"].as_u64()?,
+            error: text(&json["error"]),
+            timestamp: json["timestamp"].as_i64()?,
+            is_signal: json["signal"].as_bool()?,
+        })
+    }
+}
+
+fn text(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(count: u64, timestamp: i64) -> Entry {
+        let sighting = Sighting { offset: (count > 0).then(|| format!("t-0@{timestamp}")), timestamp };
+        Entry { problem: format!("seen at {timestamp}"), cure: String::new(), count, first: sighting.clone(), last: sighting }
+    }
+
+    #[test]
+    fn cases_add_up_in_either_order() {
+        for (mut sum, other) in [(entry(2, 10), entry(3, 20)), (entry(3, 20), entry(2, 10))] {
+            sum.add(other);
+            assert_eq!(sum, Entry { count: 5, first: entry(2, 10).first, ..entry(3, 20) });
+        }
+    }
+
+    #[test]
+    fn a_condition_that_is_found_again_keeps_its_time() {
+        let mut known = entry(0, 10);
+        known.add(Entry { problem: known.problem.clone(), ..entry(0, 20) });
+        assert_eq!(known, entry(0, 10));
+    }
+}

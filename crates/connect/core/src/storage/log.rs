@@ -1,0 +1,246 @@
+//! A compacted topic that a worker follows from its first record, and appends to.
+//!
+//! Source: `KafkaBasedLog`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::producer::partition_for_key;
+use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, Consumer, ConsumerError, ConsumerRecord};
+use ottla_client::{ErrorCode, Producer, ProducerRecord, TopicPartition};
+use ottla_connect_api::{ConnectError, ErrorKind, Properties, Result};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::failure::failure;
+use super::topic::InternalTopic;
+
+/// A poll does not return when it passes the marker of a transaction. So the reader looks at its
+/// positions this often while somebody waits for them.
+const WATCHED_POLL: Duration = Duration::from_millis(5);
+const IDLE_POLL: Duration = Duration::from_secs(60);
+const ERROR_PAUSE: Duration = Duration::from_secs(1);
+
+/// The herder gives a read 30 seconds, which is also a client's default for one request. Only a
+/// request that has timed out makes the client ask who has replaced a frozen leader, so it must
+/// end first.
+const ADMIN_REQUEST_TIMEOUT_MS: &str = "10000";
+
+const CONSUMER: &[(&str, &str)] = &[
+    ("allow.auto.create.topics", "false"),
+    ("auto.offset.reset", "earliest"),
+    ("enable.auto.commit", "false"),
+    ("isolation.level", "read_committed"),
+];
+/// One request at a time keeps the order without idempotence, which old brokers want a right for.
+const PRODUCER: &[(&str, &str)] =
+    &[("acks", "all"), ("enable.idempotence", "false"), ("linger.ms", "0"), ("max.in.flight.requests.per.connection", "1")];
+
+/// A key, and its value. `None` removes the key.
+pub(crate) type KeyValue = (Vec<u8>, Option<Vec<u8>>);
+
+/// The properties of a log's clients. The log adds what it depends on, such as `acks=all` and
+/// `isolation.level=read_committed`.
+#[derive(Clone)]
+pub struct LogClients {
+    pub admin: Properties,
+    pub consumer: Properties,
+    /// `None` if the log is only read, or written by another producer.
+    pub producer: Option<Properties>,
+}
+
+/// Gets records in the order of each partition. It must be quick.
+pub(crate) type Apply = Box<dyn FnMut(&[ConsumerRecord]) + Send>;
+
+#[derive(Default)]
+struct Progress {
+    /// For each partition, the offset of the next record to apply.
+    positions: Vec<i64>,
+    /// Why the last poll failed, if it is not for the brokers being away.
+    refusal: Option<ConnectError>,
+}
+
+#[derive(Default)]
+struct Shared {
+    progress: watch::Sender<Progress>,
+    /// Notified when somebody starts to wait for progress.
+    watched: Notify,
+}
+
+/// Dropping a log stops its reader and closes its connections. Errors have the kind `Retriable` if
+/// the brokers are away.
+pub struct TopicLog {
+    name: String,
+    /// Zero if the brokers are older than topic ids.
+    id: Uuid,
+    partitions: Vec<TopicPartition>,
+    admin: Admin,
+    producer: Option<Producer>,
+    shared: Arc<Shared>,
+    reader: JoinHandle<()>,
+}
+
+impl TopicLog {
+    /// Creates or checks the topic, and starts to hand its committed records to `apply`. It does not
+    /// wait for them: [`TopicLog::read_to_end`] does.
+    pub async fn open(topic: &InternalTopic, clients: &LogClients, apply: Apply) -> Result<TopicLog> {
+        let name = topic.name.clone();
+        let failed = |error: ClientError| failure(format_args!("cannot open the topic {}", topic.name), &error);
+        let mut admin = clients.admin.clone();
+        admin.entry("request.timeout.ms".to_owned()).or_insert_with(|| ADMIN_REQUEST_TIMEOUT_MS.to_owned());
+        let admin = Admin::connect(&config_with(ClientKind::Admin, &admin, &[])?).await.map_err(failed)?;
+        topic.ensure(&admin).await?;
+        let (id, count) = id_and_partition_count(admin.cluster(), &name).await.map_err(failed)?;
+        let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(name.as_str(), partition)).collect();
+        let producer = match &clients.producer {
+            Some(properties) => Some(start_producer(&config_with(ClientKind::Producer, properties, PRODUCER)?).await.map_err(failed)?),
+            None => None,
+        };
+        let consumer = config_with(ClientKind::Consumer, &clients.consumer, CONSUMER)?;
+        let consumer = Consumer::new(&consumer).await.map_err(|error| read_failure(&name, error))?;
+        // The consumer would log a line for each partition whose beginning it looks up.
+        let positions = list_offsets(&admin, &partitions, OffsetSpec::Earliest).await.map_err(failed)?;
+        consumer.assign(partitions.iter().cloned());
+        for (partition, position) in partitions.iter().zip(&positions) {
+            consumer.seek(partition, *position).map_err(|error| read_failure(&name, error))?;
+        }
+        let shared = Arc::new(Shared::default());
+        shared.progress.send_modify(|progress| progress.positions = positions);
+        let reader = tokio::spawn(follow(name.clone(), consumer, partitions.clone(), Arc::clone(&shared), apply));
+        Ok(TopicLog { name, id, partitions, admin, producer, shared, reader })
+    }
+
+    pub fn partition_count(&self) -> usize {
+        self.partitions.len()
+    }
+
+    /// Addresses do not tell this, because a cluster has many. Nor do the ids of clusters, which
+    /// people copy from examples.
+    pub fn is_same_topic(&self, other: &TopicLog) -> bool {
+        !self.id.is_zero() && self.id == other.id
+    }
+
+    /// Waits until `apply` has all that was written before this call. It also waits for the end of
+    /// transactions that are open now, so callers limit its time.
+    pub async fn read_to_end(&self) -> Result<()> {
+        let ends = list_offsets(&self.admin, &self.partitions, OffsetSpec::Latest).await;
+        let ends = ends.map_err(|error| failure(format_args!("cannot find the end of the topic {}", self.name), &error))?;
+        let is_at_end = |progress: &Progress| progress.positions.iter().zip(&ends).all(|(position, end)| position >= end);
+        let mut progress = self.shared.progress.subscribe();
+        self.shared.watched.notify_one();
+        match progress.wait_for(|progress| progress.refusal.is_some() || is_at_end(progress)).await {
+            Ok(progress) => progress.refusal.clone().map_or(Ok(()), Err),
+            Err(closed) => Err(ConnectError::failed(closed)),
+        }
+    }
+
+    /// Writes keys and values in this order, and waits until the brokers have them all.
+    pub async fn write(&self, records: &[KeyValue]) -> Result<()> {
+        let producer = self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} is only read here", self.name)))?;
+        send_all(producer, &self.name, self.partitions.len(), records)
+            .await
+            .map_err(|error| failure(format_args!("cannot write to the topic {}", self.name), &error))
+    }
+}
+
+impl Drop for TopicLog {
+    fn drop(&mut self) {
+        self.reader.abort();
+    }
+}
+
+/// Returns the config of a client, in which `settings` replace what the properties say.
+pub(super) fn config_with(kind: ClientKind, properties: &Properties, settings: &[(&str, &str)]) -> Result<ClientConfig> {
+    let builder = ClientConfig::builder(kind).file(properties.clone());
+    settings.iter().fold(builder, |builder, (key, value)| builder.flag(*key, *value)).build().map_err(ConnectError::config)
+}
+
+/// A topic that somebody has deleted must not return with the brokers' default of `cleanup.policy`.
+pub(super) async fn start_producer(config: &ClientConfig) -> Result<Producer, ClientError> {
+    Producer::start(config, Cluster::connect(config, "connect").await?, AutoCreate::Never, SystemClock::shared())
+}
+
+/// Returns a record for a topic with so many partitions. It names its partition, because a user's
+/// `partitioner.*` would scatter the values of a key, and a reader could not tell the last one.
+pub fn keyed<'a>(topic: &'a str, partitions: usize, (key, value): &'a KeyValue) -> ProducerRecord<'a> {
+    let partition = Some(partition_for_key(key, partitions.max(1)));
+    ProducerRecord { topic, partition, key: Some(key), value: value.as_deref(), ..Default::default() }
+}
+
+pub(super) async fn send_all(producer: &Producer, topic: &str, partitions: usize, records: &[KeyValue]) -> Result<(), ClientError> {
+    let mut deliveries = Vec::new();
+    for record in records {
+        deliveries.push(producer.send(keyed(topic, partitions, record)).await?);
+    }
+    for delivery in deliveries {
+        delivery.wait().await?;
+    }
+    Ok(())
+}
+
+/// Brokers learn of a new topic a moment after the controller.
+async fn id_and_partition_count(cluster: &Cluster, name: &str) -> Result<(Uuid, usize), ClientError> {
+    let mut attempts = cluster.attempts("finding the topic");
+    loop {
+        match cluster.topic(name, AutoCreate::Never).await {
+            Ok(topic) => return Ok((topic.id, topic.partitions.len())),
+            Err(error) => attempts.pause(error).await?,
+        }
+    }
+}
+
+/// The end includes open transactions, because records behind one may have been committed.
+async fn list_offsets(admin: &Admin, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Vec<i64>, ClientError> {
+    let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
+    let mut listed = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await;
+    partitions.iter().map(|partition| Ok(listed.remove(partition).ok_or(ErrorCode::UnknownTopicOrPartition)??.offset)).collect()
+}
+
+fn read_failure(topic: &str, error: ConsumerError) -> ConnectError {
+    match error {
+        ConsumerError::Client(error) => failure(format_args!("cannot read the topic {topic}"), &error),
+        error => ConnectError::failed(format!("cannot read the topic {topic}: {error}")),
+    }
+}
+
+async fn follow(topic: String, consumer: Consumer, partitions: Vec<TopicPartition>, shared: Arc<Shared>, mut apply: Apply) {
+    loop {
+        let is_watched = shared.progress.receiver_count() > 0;
+        let polled = tokio::select! {
+            biased;
+            polled = consumer.poll(if is_watched { WATCHED_POLL } else { IDLE_POLL }) => polled,
+            () = shared.watched.notified() => Ok(Vec::new()),
+        };
+        match polled {
+            Ok(records) => {
+                if !records.is_empty() {
+                    apply(&records);
+                }
+                shared.progress.send_modify(|progress| {
+                    progress.refusal = None;
+                    for (partition, position) in partitions.iter().zip(&mut progress.positions) {
+                        if let Some(Ok(now)) = consumer.position(partition).now_or_never() {
+                            *position = now;
+                        }
+                    }
+                });
+            }
+            Err(error) => {
+                let error = read_failure(&topic, error);
+                if error.kind() != ErrorKind::Retriable && shared.progress.borrow().refusal.as_ref() != Some(&error) {
+                    warn!("{error}");
+                    shared.progress.send_modify(|progress| progress.refusal = Some(error));
+                }
+                sleep(ERROR_PAUSE).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The files of a standalone worker: that of its offsets, and that of its ledgers.
+//!
+//! Invariant: the file always holds a whole map, and a write returns only when the disk has it.
+//!
+//! Differs: Java rewrites the file in place, takes a torn one for empty, and lets two workers with
+//! one file erase each other's offsets. Here each write reads the file again under a lock.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use ottla_connect_api::{ConnectError, Result};
+
+use super::java_map::{self, Entries};
+use super::log::KeyValue;
+
+pub struct MapFile {
+    path: PathBuf,
+    /// What a message says after the path.
+    role: &'static str,
+    /// What it says of a file with other contents.
+    if_damaged: &'static str,
+}
+
+impl MapFile {
+    pub fn of_offsets(path: &str) -> MapFile {
+        let if_damaged = "it is not a file of offsets, or is damaged; name another file, or remove it to let all sources start over";
+        MapFile::new(path.into(), "which offset.storage.file.filename names", if_damaged)
+    }
+
+    /// It lies beside the file of offsets, which Java's worker must still be able to read.
+    pub fn of_ledgers(offsets: &str) -> MapFile {
+        let if_damaged = "it is damaged; remove it to start with empty ledgers";
+        MapFile::new(MapFile::of_offsets(offsets).path.with_added_extension("ledger"), "which keeps the ledgers", if_damaged)
+    }
+
+    fn new(path: PathBuf, role: &'static str, if_damaged: &'static str) -> MapFile {
+        // A rename would replace a link, and not the file behind it.
+        MapFile { path: fs::canonicalize(&path).unwrap_or(path), role, if_damaged }
+    }
+
+    pub async fn read(&self) -> Result<Entries> {
+        self.blocking("read", read).await
+    }
+
+    pub async fn write(&self, changes: Vec<KeyValue>) -> Result<()> {
+        self.blocking("write", move |path| write(path, changes)).await
+    }
+
+    async fn blocking<T: Send + 'static>(&self, verb: &str, step: impl FnOnce(&Path) -> io::Result<T> + Send + 'static) -> Result<T> {
+        let path = self.path.clone();
+        let result = tokio::task::spawn_blocking(move || step(&path)).await.map_err(ConnectError::failed)?;
+        result.map_err(|error| {
+            let cause = if error.kind() == io::ErrorKind::InvalidData { self.if_damaged.to_owned() } else { error.to_string() };
+            ConnectError::failed(format!("cannot {verb} {}, {}: {cause}", self.path.display(), self.role))
+        })
+    }
+}
+
+fn read(path: &Path) -> io::Result<Entries> {
+    match fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Entries::new()),
+        Err(error) => Err(error),
+        Ok(metadata) if !metadata.is_file() => Err(io::Error::other("it is not a regular file")),
+        Ok(metadata) if metadata.len() == 0 => Ok(Entries::new()),
+        Ok(_) => java_map::decode(&fs::read(path)?).ok_or_else(|| io::ErrorKind::InvalidData.into()),
+    }
+}
+
+fn write(path: &Path, changes: Vec<KeyValue>) -> io::Result<()> {
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    fs::create_dir_all(folder)?;
+    let lock = File::options().create(true).append(true).open(path.with_added_extension("lock"))?;
+    lock.lock()?;
+    let mut entries = read(path)?;
+    for (key, value) in changes {
+        match value {
+            Some(value) => entries.insert(key, value),
+            None => entries.remove(&key),
+        };
+    }
+    let temporary = path.with_added_extension("new");
+    // A file of that name is left from a crash. If it stays, the next line says why.
+    let _ = fs::remove_file(&temporary);
+    let mut file = File::create_new(&temporary)?;
+    if let Ok(metadata) = fs::metadata(path) {
+        file.set_permissions(metadata.permissions())?;
+    }
+    file.write_all(&java_map::encode(&entries))?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    File::open(folder)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writers_keep_each_others_offsets() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = &folder.path().join("new/offsets");
+        std::thread::scope(|scope| {
+            for writer in 0..4 {
+                scope.spawn(move || (0..5).for_each(|key| write(path, vec![(vec![writer, key], Some(vec![1]))]).expect("written")));
+            }
+        });
+        write(path, vec![(vec![0, 0], None)]).expect("written");
+        assert_eq!(read(path).expect("read").len(), 19);
+    }
+
+    #[test]
+    fn another_file_is_left_as_it_is() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("notes");
+        fs::write(&path, "my notes").expect("written");
+        assert_eq!(write(&path, Vec::new()).expect_err("refused").kind(), io::ErrorKind::InvalidData);
+        assert_eq!(fs::read(&path).expect("read"), b"my notes");
+    }
+}

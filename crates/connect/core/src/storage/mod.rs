@@ -1,0 +1,30 @@
+//! What workers keep in topics: configs, statuses and ledgers, and the log and the file on which
+//! the offsets are built too.
+
+mod config_record;
+mod config_state;
+mod config_store;
+pub mod failure;
+mod java_map;
+mod job;
+mod ledger_record;
+mod log;
+mod map_file;
+mod status_record;
+mod status_store;
+// Not `cfg(test)`, because the tests of another crate use it too.
+pub mod test_log;
+mod topic;
+
+pub use self::config_record::{ConfigRecord, RestartRequest, SessionKey, properties};
+pub use self::config_state::{ConfigState, Revision, StoredConnector};
+pub use self::config_store::{ConfigStore, Notice, Writer};
+pub use self::failure::failure;
+pub use self::java_map::{Entries, fuzz_map};
+pub use self::job::{Job, Jobs};
+pub use self::ledger_record::{Entry, EntryKey, Sighting, Snapshot, SnapshotState};
+pub use self::log::{LogClients, TopicLog, keyed};
+pub use self::map_file::MapFile;
+pub use self::status_record::{Discovery, LastError, State, Status, StatusRecord};
+pub use self::status_store::StatusStore;
+pub use self::topic::InternalTopic;

@@ -1,0 +1,130 @@
+//! Creates a compacted topic of the workers, or checks one that exists.
+//!
+//! Source: `KafkaTopicBasedBackingStore`, `TopicAdmin`.
+
+use ottla_client::Admin;
+use ottla_client::admin::{ConfigResource, NewTopic};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::{ClientError, ErrorCode};
+use ottla_connect_api::{ConnectError, Properties, Result};
+use ottla_wire::common::inert::shell_word;
+use tracing::{info, warn};
+
+use super::failure::failure;
+
+/// Java's default, which needs three brokers there.
+const USUAL_REPLICAS: usize = 3;
+
+/// A compacted topic, and what it is like if a worker has to create it.
+#[derive(Clone, Debug)]
+pub struct InternalTopic {
+    pub name: String,
+    /// The key that names the topic, such as `offset.storage.topic`. Messages quote it.
+    pub key: &'static str,
+    /// -1 is the brokers' default.
+    pub partitions: i32,
+    /// -1 is the brokers' default. `None`, if the user gave none, is three or as many as there are
+    /// brokers.
+    pub replication_factor: Option<i16>,
+    /// Topic configs. `cleanup.policy`, `partitions`, `replication.factor` and `topic` do not count.
+    pub configs: Properties,
+    /// `internal.topics.automatic.creation.enable`.
+    pub may_be_created: bool,
+}
+
+impl InternalTopic {
+    /// Creates the topic if it is missing, and returns whether it did. Refuses one whose records the
+    /// brokers would delete.
+    pub async fn ensure(&self, admin: &Admin) -> Result<bool> {
+        match admin.cluster().topic(&self.name, AutoCreate::Never).await {
+            Ok(_) => self.check(admin).await.map(|()| false),
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => self.create(admin).await,
+            Err(error) => Err(failure(format_args!("cannot look up the topic {}", self.name), &error)),
+        }
+    }
+
+    async fn create(&self, admin: &Admin) -> Result<bool> {
+        let name = &self.name;
+        if !self.may_be_created {
+            let command = match self.key {
+                "offsets.storage.topic" => format!("ottla topics create {} --config cleanup.policy=compact", shell_word(name)),
+                _ => "connect-internal-topics create --worker-config FILE".to_owned(),
+            };
+            return Err(ConnectError::config(format!(
+                "the topic {name}, which {} names, is missing, and internal.topics.automatic.creation.enable is false; \
+                 create it with: {command}",
+                self.key
+            )));
+        }
+        let brokers = admin.cluster().metadata().brokers.len();
+        let replicas = self.replication_factor.unwrap_or(brokers.clamp(1, USUAL_REPLICAS) as i16);
+        let mut configs = self.configs.clone();
+        configs.retain(|key, _| !["partitions", "replication.factor", "topic"].contains(&key.as_str()));
+        configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
+        // No other replica would have a config after a power cut. Offsets are not synced, because
+        // they could then outlast the records before them.
+        if replicas == 1 && self.key == "config.storage.topic" {
+            configs.entry("flush.messages".to_owned()).or_insert_with(|| "1".to_owned());
+        }
+        let topic = NewTopic {
+            name: name.clone(),
+            num_partitions: Some(self.partitions).filter(|count| *count > 0),
+            replication_factor: Some(replicas).filter(|count| *count > 0),
+            configs,
+            ..NewTopic::default()
+        };
+        match admin.create_topics(&[topic], false).await.remove(name) {
+            Some(Err(error)) if error.is(ErrorCode::TopicAlreadyExists) => self.check(admin).await.map(|()| false),
+            Some(Err(error)) if error.is(ErrorCode::InvalidReplicationFactor) => {
+                let reason = error.to_string();
+                let key = self.key.replace("offsets.", "offset.").replace(".topic", ".replication.factor");
+                Err(ConnectError::config(format!(
+                    "cannot create the topic {name}: {}; lower or remove {key}",
+                    reason.trim_end_matches('.')
+                )))
+            }
+            Some(Err(error)) => Err(failure(format_args!("cannot create the topic {name}"), &error)),
+            _ if self.replication_factor.is_none() && brokers < USUAL_REPLICAS => {
+                info!("created the topic {name} with the replication factor {replicas}, because the cluster has no more brokers");
+                Ok(true)
+            }
+            _ => {
+                info!("created the topic {name}");
+                Ok(true)
+            }
+        }
+    }
+
+    async fn check(&self, admin: &Admin) -> Result<()> {
+        let name = &self.name;
+        match self.cleanup_policy(admin).await {
+            Ok(policy) if policy.split(',').all(|policy| policy.trim() == "compact") => Ok(()),
+            Ok(policy) => Err(ConnectError::config(format!(
+                "the topic {name}, which {} names, has cleanup.policy={policy}, so the brokers would delete what the workers keep there; \
+                 name another topic, or change it with: ottla configs --alter --topic {} --add-config cleanup.policy=compact",
+                self.key,
+                shell_word(name)
+            ))),
+            // Java does not need this right either.
+            Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) || error.is(ErrorCode::ClusterAuthorizationFailed) => {
+                warn!("cannot check that the topic {name} has cleanup.policy=compact, because this user lacks DescribeConfigs on it");
+                Ok(())
+            }
+            Err(error) => Err(failure(format_args!("cannot read the config of the topic {name}"), &error)),
+        }
+    }
+
+    async fn cleanup_policy(&self, admin: &Admin) -> Result<String, ClientError> {
+        let resources = [ConfigResource::topic(self.name.as_str())];
+        let mut attempts = admin.cluster().attempts("describing the topic");
+        loop {
+            match admin.describe_configs(&resources, None, false, false).await.remove(&resources[0]).unwrap_or(Ok(Vec::new())) {
+                Ok(entries) => {
+                    return Ok(entries.into_iter().find(|it| it.name == "cleanup.policy").and_then(|it| it.value).unwrap_or_default());
+                }
+                // Brokers learn of a new topic a moment after the controller.
+                Err(error) => attempts.pause(error).await?,
+            }
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! Judges the configs of another cluster for `ottla connect check`. It starts no worker, and
+//! connects to nothing.
+
+use ottla_connect_api::{Plugin, Properties};
+use ottla_connect_core::config::{self, Mode, WorkerConfig};
+use ottla_connect_core::plugins::Plugins;
+use ottla_connect_rest::Fit;
+
+/// A worker that allows all that the other cluster's may have allowed.
+const WORKER: [(&str, &str); 8] = [
+    ("bootstrap.servers", "localhost:9092"),
+    ("key.converter", "JsonConverter"),
+    ("value.converter", "JsonConverter"),
+    ("group.id", "ottla"),
+    ("config.storage.topic", "ottla-check-configs"),
+    ("offset.storage.topic", "ottla-check-offsets"),
+    ("status.storage.topic", "ottla-check-status"),
+    ("exactly.once.source.support", "enabled"),
+];
+
+/// Returns how each config would fare in a worker with these connectors.
+pub fn check_configs(connectors: Vec<Plugin>, configs: &[Properties]) -> anyhow::Result<Vec<Fit>> {
+    let properties = WORKER.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let (worker, plugins) = (WorkerConfig::new(Mode::Distributed, properties, &|_| false, false)?, Plugins::new(connectors));
+    Ok(configs.iter().map(|config| config::fit(&worker, &plugins, config)).collect())
+}

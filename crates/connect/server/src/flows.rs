@@ -1,0 +1,206 @@
+//! Runs the flows of MirrorMaker in one process: a distributed worker for each, whose leader stores
+//! the flow's connectors. The workers share one port, on which only other workers call them, or
+//! have none. Their metrics may have a port of their own.
+//!
+//! Source: `MirrorMaker`, `MirrorHerder`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail};
+use ottla_connect_api::{Plugin, Properties};
+use ottla_connect_core::config::{Mode, WorkerConfig};
+use ottla_connect_core::plugins::Plugins;
+use ottla_service::endpoint::Pending;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use crate::herder::{Herder, HerderError, NO_URL, SetLogLevel, Surroundings};
+use crate::rest::{self, MetricsPort, Ports, Scope, Serving};
+use crate::server::cluster_id;
+
+/// How long a flow waits for its target at the start.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a worker looks whether it has become the leader of other configs than its own.
+const PAUSE: Duration = Duration::from_secs(1);
+
+pub struct FlowSettings {
+    pub source: String,
+    pub target: String,
+    pub worker: Properties,
+    /// The name and the config of each connector.
+    pub connectors: Vec<(String, Properties)>,
+}
+
+impl FlowSettings {
+    pub fn name(&self) -> String {
+        format!("{}->{}", self.source, self.target)
+    }
+}
+
+pub struct Flows {
+    running: JoinSet<anyhow::Result<()>>,
+    /// It closes when each flow has dropped its sender.
+    starting: mpsc::Receiver<()>,
+    stop: watch::Sender<()>,
+    serving: Option<Serving>,
+    /// Dropping it closes the port of the metrics.
+    _metrics: JoinSet<()>,
+}
+
+impl Flows {
+    /// `rest` has the resolved properties of the workers' port, and `metrics` the address of the other.
+    pub fn start(
+        flows: Vec<FlowSettings>,
+        rest: Option<Properties>,
+        metrics: Option<String>,
+        plugins: Vec<Plugin>,
+        like_kafka: bool,
+    ) -> Pending<'static, anyhow::Result<Flows>> {
+        Box::pin(async move {
+            let ports = if let Some(properties) = &rest { Some(Ports::bind(properties, None).await?) } else { None };
+            let metrics_port = if let Some(address) = &metrics { Some(MetricsPort::bind(address).await?) } else { None };
+            let url = ports.as_ref().map_or(NO_URL, Ports::advertised_url);
+            let process =
+                url.split('/').nth(2).map_or_else(|| format!("{}-{}", std::process::id(), SystemClock::new().now_ms()), str::to_owned);
+            let (plugins, mut herders, mut prepared) = (Arc::new(Plugins::new(plugins)), BTreeMap::new(), Vec::new());
+            for flow in flows {
+                let config = WorkerConfig::new(Mode::Distributed, flow.worker.clone(), &|_| false, like_kafka);
+                let config = Arc::new(config.with_context(|| flow.name())?);
+                config.warnings().iter().for_each(|warning| warn!("the worker of {}: {warning}", flow.name()));
+                let set_log_level: SetLogLevel = Arc::new(|logger, level| _ = rest::set_level(logger, level));
+                let leader_client = ports.as_ref().map(|ports| ports.leader_client(&[&flow.source, &flow.target]));
+                let worker_id = format!("{process}/{}", flow.name());
+                let announced = flow.connectors.iter().cloned().collect();
+                let surroundings = Surroundings { worker_id, url: url.to_owned(), leader_client, set_log_level, announced };
+                let herder = Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), surroundings).with_context(|| flow.name())?;
+                herders.insert((flow.source.clone(), flow.target.clone()), Arc::clone(&herder));
+                prepared.push((flow, config, herder));
+            }
+            let ((started, starting), stop, mut running) = (mpsc::channel(1), watch::Sender::new(()), JoinSet::new());
+            for (flow, config, herder) in prepared {
+                let (started, stopped) = (started.clone(), stop.subscribe());
+                running.spawn(async move { run(&flow, &config, &herder, started, stopped).await.with_context(|| flow.name()) });
+            }
+            let (herders, mut metrics) = (Arc::new(herders), JoinSet::new());
+            if let Some(port) = metrics_port {
+                metrics.spawn(port.serve(Arc::clone(&herders)));
+            }
+            Ok(Flows { running, starting, stop, serving: ports.map(|ports| ports.serve(Scope::Flows(herders))), _metrics: metrics })
+        })
+    }
+
+    /// Waits until each worker has joined its group, and the leaders among them have stored their
+    /// connectors.
+    pub fn ready(&mut self) -> Pending<'_, anyhow::Result<()>> {
+        Box::pin(async move {
+            // A flow that fails says so before it drops its sender.
+            match self.starting.recv().await {
+                Some(()) => Err(self.failed().await),
+                None => Ok(()),
+            }
+        })
+    }
+
+    /// Waits until a flow cannot continue, and returns the reason.
+    pub fn failed(&mut self) -> Pending<'_, anyhow::Error> {
+        Box::pin(async move {
+            match self.running.join_next().await {
+                Some(Ok(Err(error))) => error,
+                Some(Err(panic)) => anyhow!(panic),
+                _ => anyhow!("a worker has stopped"),
+            }
+        })
+    }
+
+    /// Stops the tasks, which store their offsets, and closes the port.
+    pub fn stop(mut self) -> Pending<'static, ()> {
+        Box::pin(async move {
+            drop(self.stop);
+            while self.running.join_next().await.is_some() {}
+            if let Some(serving) = self.serving {
+                serving.stop().await;
+            }
+        })
+    }
+}
+
+async fn run(
+    flow: &FlowSettings,
+    config: &WorkerConfig,
+    herder: &Arc<Herder>,
+    started: mpsc::Sender<()>,
+    mut stopped: watch::Receiver<()>,
+) -> anyhow::Result<()> {
+    let (mut started, mut refusal) = (Some(started), None);
+    let found = tokio::select! {
+        found = cluster_id(config, BROKER_TIMEOUT) => found,
+        _ = stopped.changed() => return Ok(()),
+    };
+    let until = async {
+        tokio::select! {
+            error = keep_configured(flow, herder, &mut started) => refusal = Some(error),
+            _ = stopped.changed() => {}
+        }
+    };
+    let result = match found {
+        Ok(_) => herder.run(Box::pin(until)).await,
+        Err(error) => {
+            drop(until);
+            Err(error.context(format!("cannot connect to the cluster {}", flow.target)))
+        }
+    };
+    if let Some(started) = started {
+        let _ = started.try_send(());
+    }
+    refusal.map_or(result, Err)
+}
+
+/// Returns only if a config is refused.
+async fn keep_configured(flow: &FlowSettings, herder: &Herder, started: &mut Option<mpsc::Sender<()>>) -> anyhow::Error {
+    herder.ready().await;
+    loop {
+        match configure(flow, herder, started.is_some()).await {
+            Ok(true) if started.is_some() => {
+                flow.connectors.iter().for_each(|(name, _)| herder.withdraw(name));
+                *started = None;
+            }
+            Ok(_) => {}
+            Err(error) => return error,
+        }
+        sleep(if started.is_some() { PAUSE / 10 } else { PAUSE }).await;
+    }
+}
+
+/// Returns whether the connectors are as the file says, or are another worker's business.
+async fn configure(flow: &FlowSettings, herder: &Herder, is_starting: bool) -> anyhow::Result<bool> {
+    for (name, config) in &flow.connectors {
+        let stored = herder.connector_info(name).await.ok();
+        if stored.as_ref().is_some_and(|stored| stored.config == *config) {
+            continue;
+        }
+        match herder.put_connector_config(name, config.clone(), None, true).await {
+            Ok(_) => info!("{}: stored the config of {name}", flow.name()),
+            Err(HerderError::Forward { .. }) => {
+                if is_starting && stored.is_some() {
+                    warn!("{}: another process leads, and its file differs and applies; restart all processes with one file", flow.name());
+                }
+                return Ok(true);
+            }
+            Err(HerderError::BadRequest(reason)) => {
+                bail!("{}", reason.lines().filter(|line| !line.contains("/validate")).collect::<Vec<_>>().join(" "))
+            }
+            Err(HerderError::RebalanceNeeded(_)) => return Ok(false),
+            Err(error) => {
+                warn!("{}: cannot store the config of {name} for now: {error}", flow.name());
+                sleep(PAUSE).await;
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,42 @@
+//! What a herder tells about connectors and tasks.
+//!
+//! Source: `org.apache.kafka.connect.runtime.rest.entities`.
+
+use std::collections::BTreeMap;
+
+use ottla_connect_api::Properties;
+use ottla_connect_core::storage::{Entry, EntryKey, Snapshot, Status};
+
+/// A config is as the user gave it: it has references to secrets, and passwords in plain text.
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectorInfo {
+    pub(crate) name: String,
+    pub(crate) config: Properties,
+    /// The tasks have the numbers below this.
+    pub(crate) task_count: u32,
+    /// `source`, `sink` or `unknown`.
+    pub(crate) kind: &'static str,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectorStateInfo {
+    pub(crate) name: String,
+    pub(crate) connector: Status,
+    /// In the order of their numbers.
+    pub(crate) tasks: Vec<(u32, Status)>,
+    /// The sums over its tasks, with the entry that began last at the front.
+    pub(crate) ledger: Vec<(EntryKey, Entry)>,
+    /// By their ids.
+    pub(crate) snapshots: BTreeMap<String, Snapshot>,
+    /// `source`, `sink` or `unknown`.
+    pub(crate) kind: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Health {
+    /// 503. The text says what the worker waits for.
+    Starting(String),
+    Healthy,
+    /// 500. The text says why the worker cannot handle requests.
+    Unhealthy(String),
+}

@@ -1,0 +1,95 @@
+//! Remembers what a connector's references stood for when its tasks started, so that they start
+//! again after a secret has changed.
+//!
+//! Source: `AppliedConnectorConfig`.
+
+use std::collections::BTreeMap;
+
+use ottla_connect_core::storage::Revision;
+
+struct OfTasks {
+    tasks_revision: Revision,
+    /// `None` if the secrets could not be read.
+    fingerprint: Option<u64>,
+    /// Whether the connector has since started here with others.
+    have_changed: bool,
+}
+
+#[derive(Default)]
+pub(super) struct AppliedSecrets {
+    of_tasks: BTreeMap<String, OfTasks>,
+    /// The revision and the fingerprint with which each connector last started here.
+    of_connectors: BTreeMap<String, (Revision, u64)>,
+}
+
+impl AppliedSecrets {
+    /// Forgets the connectors that are gone, and the tasks that have newer configs.
+    pub(super) fn keep_current(&mut self, tasks_revision: impl Fn(&str) -> Option<Revision>) {
+        self.of_tasks.retain(|name, noted| tasks_revision(name) == Some(noted.tasks_revision));
+        self.of_connectors.retain(|name, _| tasks_revision(name).is_some());
+    }
+
+    pub(super) fn is_noted(&self, name: &str) -> bool {
+        self.of_tasks.contains_key(name)
+    }
+
+    /// Notes the secrets of tasks. A change that was found while they were read stays.
+    pub(super) fn note(&mut self, name: &str, tasks_revision: Revision, fingerprint: Option<u64>) {
+        self.of_tasks.entry(name.to_owned()).or_insert(OfTasks { tasks_revision, fingerprint, have_changed: false });
+    }
+
+    /// Compares the secrets with which a connector starts to those of its tasks.
+    ///
+    /// The note on the tasks is made a moment after they start, so it may be missing, or may already
+    /// have the new secrets. The connector's previous start is older than the tasks, and counts too.
+    pub(super) fn compare(&mut self, name: &str, revision: Revision, tasks_revision: Revision, fingerprint: u64) {
+        let previous = self.of_connectors.insert(name.to_owned(), (revision, fingerprint)).filter(|(of, _)| *of == revision);
+        let noted = self.of_tasks.get(name).filter(|noted| noted.tasks_revision == tasks_revision).and_then(|noted| noted.fingerprint);
+        if previous.map(|(_, previous)| previous).into_iter().chain(noted).any(|older| older != fingerprint) {
+            self.of_tasks.insert(name.to_owned(), OfTasks { tasks_revision, fingerprint: noted, have_changed: true });
+        }
+    }
+
+    pub(super) fn have_changed(&self, name: &str, tasks_revision: Revision) -> bool {
+        self.of_tasks.get(name).is_some_and(|noted| noted.have_changed && noted.tasks_revision == tasks_revision)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OLD: u64 = 1;
+    const NEW: u64 = 2;
+
+    /// Returns the notes of a worker whose connector has just had its task configs stored.
+    fn started() -> AppliedSecrets {
+        let mut secrets = AppliedSecrets::default();
+        secrets.compare("c", 10, -1, OLD);
+        secrets
+    }
+
+    #[test]
+    fn a_secret_that_changes_before_it_is_noted_restarts_the_tasks() {
+        let mut noted_first = started();
+        noted_first.note("c", 11, Some(NEW));
+        noted_first.compare("c", 10, 11, NEW);
+        let mut restarted_first = started();
+        restarted_first.compare("c", 10, 11, NEW);
+        restarted_first.note("c", 11, Some(NEW));
+        assert!(noted_first.have_changed("c", 11) && restarted_first.have_changed("c", 11));
+    }
+
+    #[test]
+    fn tasks_restart_once_for_a_change_and_never_without_one() {
+        let mut secrets = started();
+        secrets.note("c", 11, Some(OLD));
+        secrets.compare("c", 10, 11, OLD);
+        assert!(!secrets.have_changed("c", 11));
+        secrets.compare("c", 10, 11, NEW);
+        secrets.keep_current(|_| Some(12));
+        secrets.note("c", 12, Some(NEW));
+        secrets.compare("c", 10, 12, NEW);
+        assert!(!secrets.have_changed("c", 12));
+    }
+}

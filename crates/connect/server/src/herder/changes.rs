@@ -1,0 +1,261 @@
+//! The requests that change connectors, their states and their offsets.
+//!
+//! Source: `DistributedHerder`, `StandaloneHerder`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_connect_api::Properties;
+use ottla_connect_core::config::{restore_secrets, shown_config, validate};
+use ottla_connect_core::storage::{ConfigRecord, Job, RestartRequest, State, StoredConnector, properties};
+use ottla_connect_rest::bodies::TargetState;
+use ottla_connect_worker::OffsetChanges;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::Herder;
+use super::answers::ConnectorInfo;
+use super::core::{Core, PATIENCE, too_slow};
+use super::error::{HerderError, Result};
+use super::leader::{Change, rebalancing};
+use super::leader_client::{LeaderCall, Signature};
+
+/// The group's protocol has 32,767 bytes for a name, and the ids of clients contain it.
+const MAX_NAME_BYTES: usize = 10_000;
+/// How long an answer waits for its effect to show in the statuses. The change holds regardless.
+const SHOWN_WITHIN: Duration = Duration::from_secs(1);
+
+/// Makes a connector's config from the one that it has.
+type Edit<'a> = &'a (dyn Fn(Option<&Properties>) -> Result<Properties> + Sync);
+
+impl Core {
+    async fn put_config(
+        self: &Arc<Core>,
+        name: &str,
+        edit: Edit<'_>,
+        state: Option<TargetState>,
+        may_replace: bool,
+    ) -> Result<(bool, ConnectorInfo)> {
+        const ONLY_THE_LEADER: &str = "Only the leader can set connector configs.";
+        // A validation may wait for another system, so it does not hold the config topic.
+        let (change, stored, config) = loop {
+            let stored = self.begin_change(ONLY_THE_LEADER).await?.configs.connectors.get(name).cloned();
+            let mut config = edit(stored.as_ref().map(|stored| &stored.config))?;
+            if let Some(stored) = &stored {
+                restore_secrets(self.worker.plugins(), &mut config, &stored.config);
+            }
+            self.validate(name, &config).await?;
+            let change = self.begin_change(ONLY_THE_LEADER).await?;
+            if change.configs.connectors.get(name).map(|latest| latest.revision) == stored.as_ref().map(|stored| stored.revision) {
+                break (change, stored, config);
+            }
+        };
+        if stored.is_some() && !may_replace {
+            return Err(HerderError::AlreadyExists(format!("Connector {name} already exists")));
+        }
+        let sets_state = state.is_some() || (stored.is_none() && change.configs.has_target_state(name));
+        let state = Vec::from_iter(sets_state.then(|| ConfigRecord::TargetState(name.to_owned(), state)));
+        // The same config only restarts the connector, as in Java. Its record would stand behind
+        // those of the tasks, which then have to be written again, and that would restart them.
+        let record = match stored.as_ref().is_some_and(|stored| stored.config == config) {
+            true => ConfigRecord::Restart(RestartRequest { connector: name.to_owned(), include_tasks: false, only_failed: false }),
+            false => ConfigRecord::Connector(name.to_owned(), Some(config.clone())),
+        };
+        change.write(vec![state, vec![record]]).await?;
+        let _ = timeout(SHOWN_WITHIN, self.shown(name)).await;
+        // As in Java, only a standalone worker answers with the tasks of the new config.
+        let counted = if self.cluster.is_some() { stored.clone() } else { self.configs.snapshot().connectors.get(name).cloned() };
+        let task_count = counted.map_or(0, |connector| connector.task_count());
+        Ok((stored.is_none(), ConnectorInfo { name: name.to_owned(), kind: self.kind(&config), config, task_count }))
+    }
+
+    async fn validate(&self, name: &str, config: &Properties) -> Result<()> {
+        if name.len() > MAX_NAME_BYTES {
+            return Err(HerderError::BadRequest(format!("A connector's name may have {MAX_NAME_BYTES} bytes at most")));
+        }
+        if let Some(other) = config.get("name").filter(|other| *other != name) {
+            return Err(HerderError::BadRequest(format!(
+                "Connector name configuration ({other}) doesn't match connector name in the URL ({name})"
+            )));
+        }
+        let infos = validate(self.worker.config(), self.worker.plugins(), config).await.map_err(HerderError::of_request)?;
+        match infos.errors() {
+            errors if errors.is_empty() => Ok(()),
+            errors => Err(HerderError::BadRequest(format!(
+                "Connector configuration is invalid and contains the following {} error(s):\n{}\nYou can also find the above list of \
+                 errors at the endpoint `/connector-plugins/{{connectorType}}/config/validate`",
+                errors.len(),
+                errors.join("\n")
+            ))),
+        }
+    }
+
+    /// Waits until the connector has a status. A standalone worker also waits for its tasks.
+    async fn shown(&self, name: &str) {
+        let (mut configs, mut statuses) = (self.configs.subscribe(), self.statuses.subscribe());
+        loop {
+            let known = self.configs.snapshot();
+            let Some(stored) = known.connectors.get(name) else { return };
+            if let Some(status) = self.connector_status(&known, name) {
+                let has_tasks = stored.tasks_revision > stored.revision && status.tasks.len() == stored.tasks.len();
+                if self.cluster.is_some() || has_tasks || matches!(status.connector.state, State::Paused | State::Stopped | State::Failed) {
+                    return;
+                }
+            }
+            tokio::select! {
+                _ = configs.changed() => {}
+                _ = statuses.changed() => {}
+            }
+        }
+    }
+
+    /// Writes what any worker may write.
+    async fn announce(&self, record: ConfigRecord) -> Result<()> {
+        Ok(timeout(PATIENCE, self.configs.write(vec![record])).await.map_err(|_| too_slow(PATIENCE))??)
+    }
+
+    async fn stop_connector(self: &Arc<Core>, name: &str) -> Result<()> {
+        let change = self.begin_change("Only the leader can transition connectors to the STOPPED state.").await?;
+        let connector = change.configs.connectors.get(name).ok_or_else(|| HerderError::NotFound(format!("Unknown connector {name}")))?;
+        if change.configs.target_state(name) != TargetState::Stopped || !connector.tasks.is_empty() {
+            // A leader that dies between the two leaves a running connector, which gets tasks again.
+            let stopped = ConfigRecord::TargetState(name.to_owned(), Some(TargetState::Stopped));
+            change.write(vec![vec![ConfigRecord::Commit(name.to_owned(), 0)], vec![stopped]]).await?;
+        } else {
+            drop(change);
+        }
+        self.settle(&|job| job.connector == name).await;
+        Ok(())
+    }
+
+    async fn stopped_connector(&self, name: &str) -> Result<Arc<StoredConnector>> {
+        let Change { configs, .. } = self.begin_change("Only the leader can process external offsets modification requests").await?;
+        let connector = configs.connectors.get(name).ok_or_else(|| HerderError::connector_not_found(name))?;
+        if configs.target_state(name) != TargetState::Stopped || !connector.tasks.is_empty() {
+            return Err(HerderError::BadRequest(format!(
+                "Connectors must be in the STOPPED state before their offsets can be modified. This can be done for the specified \
+                 connector by issuing a 'PUT' request to the '/connectors/{name}/stop' endpoint"
+            )));
+        }
+        Ok(Arc::clone(connector))
+    }
+}
+
+impl Herder {
+    /// Restores hidden secrets, validates and stores a config, which has the key `name`. Returns
+    /// whether the connector is new.
+    pub(crate) async fn put_connector_config(
+        &self,
+        name: &str,
+        config: Properties,
+        initial_state: Option<TargetState>,
+        allow_replace: bool,
+    ) -> Result<(bool, ConnectorInfo)> {
+        self.core().await?.put_config(name, &|_| Ok(config.clone()), initial_state, allow_replace).await
+    }
+
+    /// `None` removes a key.
+    pub(crate) async fn patch_connector_config(&self, name: &str, patch: BTreeMap<String, Option<String>>) -> Result<ConnectorInfo> {
+        let edit = |stored: Option<&Properties>| {
+            // The secrets return unless the patch would send them elsewhere.
+            let mut config = shown_config(&self.config, &self.plugins, stored.ok_or_else(|| HerderError::connector_not_found(name))?);
+            for (key, value) in &patch {
+                match value {
+                    Some(value) => config.insert(key.clone(), value.clone()),
+                    None => config.remove(key),
+                };
+            }
+            Ok(config)
+        };
+        Ok(self.core().await?.put_config(name, &edit, None, true).await?.1)
+    }
+
+    pub(crate) async fn delete_connector(&self, name: &str) -> Result<()> {
+        let core = self.core().await?;
+        let change = core.begin_change("Only the leader can delete connector configs.").await?;
+        if !change.configs.connectors.contains_key(name) {
+            return Err(HerderError::connector_not_found(name));
+        }
+        // In the other order a stopped connector would run for a moment.
+        change
+            .write(vec![vec![ConfigRecord::Connector(name.to_owned(), None)], vec![ConfigRecord::TargetState(name.to_owned(), None)]])
+            .await?;
+        core.settle(&|job| job.connector == name).await;
+        core.forget_deleted();
+        // The connector is gone, so an error would mislead the caller.
+        if let Err(error) = core.forget_ledger(name).await {
+            tracing::warn!("the ledger of a deleted connector may still be stored: {error}");
+        }
+        Ok(())
+    }
+
+    /// Pauses, resumes or stops a connector.
+    pub(crate) async fn set_target_state(&self, name: &str, state: TargetState) -> Result<()> {
+        let core = self.core().await?;
+        if state == TargetState::Stopped {
+            return core.stop_connector(name).await;
+        }
+        if !core.configs_with(name).await.connectors.contains_key(name) {
+            return Err(HerderError::NotFound(format!("Unknown connector {name}")));
+        }
+        core.announce(ConfigRecord::TargetState(name.to_owned(), Some(state))).await
+    }
+
+    pub(crate) async fn reset_active_topics(&self, name: &str) -> Result<()> {
+        self.require_setting("topic.tracking.enable", "Topic tracking is disabled.")?;
+        self.require_setting("topic.tracking.allow.reset", "Topic tracking reset is disabled.")?;
+        let core = self.core().await?;
+        core.statuses.reset_topics(name);
+        let _ = timeout(SHOWN_WITHIN, core.statuses.flush()).await;
+        Ok(())
+    }
+
+    /// Alters these offsets, or with `None` resets all. Returns the message for the user.
+    pub(crate) async fn modify_offsets(&self, name: &str, offsets: Option<OffsetChanges>) -> Result<String> {
+        let core = self.core().await?;
+        let connector = core.stopped_connector(name).await?;
+        // A task stores its offsets when it stops, and would overwrite the user's.
+        core.settle(&|job| job.connector == name).await;
+        let (mut membership, tasks) = (core.membership.subscribe(), Job::task(name, 0)..=Job::task(name, u32::MAX));
+        let released = membership.wait_for(|group| group.owners.range(tasks.clone()).next().is_none());
+        timeout(PATIENCE, released).await.map(drop).map_err(|_| rebalancing())?;
+        if self.config.exactly_once() && core.is_source(&connector) {
+            core.fence_zombies(name).await?;
+        }
+        // The connector may have been resumed and stopped again meanwhile.
+        let latest = core.stopped_connector(name).await?;
+        if latest.tasks_revision != connector.tasks_revision {
+            return Err(rebalancing());
+        }
+        core.worker.modify_offsets(name, &latest.config, offsets).await.map_err(HerderError::of_request)
+    }
+
+    /// Makes every worker, this one too, set the level. The caller has checked it.
+    pub(crate) async fn set_cluster_log_level(&self, logger: &str, level: &str) -> Result<()> {
+        self.core().await?.announce(ConfigRecord::LogLevel { logger: logger.to_owned(), level: level.to_owned() }).await
+    }
+
+    /// Handles what another worker has sent. `body` is as it arrived.
+    pub(crate) async fn handle_leader_call(&self, call: LeaderCall, name: &str, body: &[u8], signature: Option<Signature>) -> Result<()> {
+        let core = self.core().await?;
+        let Some(cluster) = &core.cluster else {
+            return Err(HerderError::Failed("A standalone worker takes no requests from other workers.".to_owned()));
+        };
+        if cluster.needs_signatures() {
+            cluster.signing.verify(core.configs.snapshot().session_key.as_ref(), body, signature)?;
+        }
+        // The sender asks again when it knows the new leader.
+        let refuse_to_forward = |error| match error {
+            HerderError::Forward { reason, .. } => HerderError::RebalanceNeeded(reason.to_owned()),
+            error => error,
+        };
+        if call == LeaderCall::Fence {
+            return core.fence_zombies(name).await.map_err(refuse_to_forward);
+        }
+        let body: Value = serde_json::from_slice(body).unwrap_or_default();
+        let configs: Option<Vec<_>> = body.as_array().and_then(|configs| configs.iter().map(properties).collect());
+        let configs = configs.ok_or_else(|| HerderError::BadRequest("The body must be a JSON array of task configs".to_owned()))?;
+        core.write_task_configs(name, &configs).await.map_err(refuse_to_forward)
+    }
+}

@@ -1,0 +1,126 @@
+//! Keeps two generations of a source's tasks from writing at once, for exactly-once sources.
+//!
+//! A task fences the earlier task of its own number when it starts its producer. After new task
+//! configs that is not enough, because work may have moved between numbers. So the leader fences
+//! all earlier tasks first, and then records how many there are now.
+//!
+//! Source: `DistributedHerder.ZombieFencing`; KIP-618.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ottla_connect_api::ConnectError;
+use ottla_connect_core::plugins::PluginType;
+use ottla_connect_core::storage::{ConfigRecord, ConfigState, Job, Revision, StoredConnector};
+use ottla_connect_worker::SourceGate;
+use tokio::sync::Mutex;
+use tokio::time::sleep;
+
+use super::core::{Core, PATIENCE};
+use super::error::{HerderError, Result};
+use super::leader_client::LeaderCall;
+
+const ONLY_THE_LEADER: &str = "Only the leader may perform zombie fencing.";
+/// The pauses between a task's attempts, which outlast a change of the leader.
+const PAUSES_MS: [u64; 5] = [100, 400, 1500, 4000, 8000];
+
+fn is_fenced(configs: &ConfigState, name: &str, tasks_revision: Revision) -> bool {
+    configs.fenced.get(name).map_or(0, |fenced| fenced.revision) >= tasks_revision
+}
+
+impl Core {
+    pub(super) fn is_source(&self, connector: &StoredConnector) -> bool {
+        self.worker.plugins().connector_type(&connector.config) == Some(PluginType::Source)
+    }
+
+    /// Makes sure that no task from before the connector's last task configs can write.
+    pub(super) async fn fence_zombies(&self, name: &str) -> Result<()> {
+        // A second round at the same time would fence the tasks that the first has let start.
+        let round = self.fencing_lock(name).await;
+        let _round = round.lock().await;
+        let configs = self.begin_change(ONLY_THE_LEADER).await?.configs;
+        let connector = configs.connectors.get(name).ok_or_else(|| HerderError::connector_not_found(name))?;
+        if self.worker.plugins().connector_type(&connector.config) == Some(PluginType::Sink) {
+            return Err(HerderError::BadRequest(format!("Connector {name} is not a source connector")));
+        }
+        if is_fenced(&configs, name, connector.tasks_revision) {
+            return Ok(());
+        }
+        let (before, now) = (configs.fenced.get(name).map_or(0, |fenced| fenced.tasks), connector.task_count());
+        if before > 0 && (before, now) != (1, 1) {
+            self.worker.fence_zombies(name, before, &connector.config).await?;
+        }
+        let change = self.begin_change(ONLY_THE_LEADER).await?;
+        if change.configs.connectors.get(name).is_none_or(|latest| latest.tasks_revision != connector.tasks_revision) {
+            return Err(HerderError::RebalanceNeeded(
+                "Fencing failed because new task configurations were generated for the connector".to_owned(),
+            ));
+        }
+        change.write(vec![vec![ConfigRecord::TaskCount(name.to_owned(), now)]]).await
+    }
+
+    async fn fencing_lock(&self, name: &str) -> Arc<Mutex<()>> {
+        let mut locks = self.fencings.lock().await;
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = locks.get(name).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(name.to_owned(), Arc::downgrade(&lock));
+        lock
+    }
+}
+
+/// The checks of one task, which was started with the configs of `revision`.
+pub(super) struct Gate {
+    core: Arc<Core>,
+    job: Job,
+    revision: Revision,
+}
+
+impl Gate {
+    pub(super) fn new(core: &Arc<Core>, job: Job, revision: Revision) -> Gate {
+        Gate { core: Arc::clone(core), job, revision }
+    }
+
+    /// Returns the latest configs, if the task may still run here.
+    async fn check(&self) -> Result<Arc<ConfigState>, ConnectError> {
+        let configs = self.core.latest_configs(PATIENCE).await.map_err(ConnectError::retriable)?;
+        let cannot = format!("Cannot start source task {}", self.job);
+        if configs.revision_of(&self.job) != Some(self.revision) {
+            return Err(ConnectError::config(format!("{cannot} as the connector has already generated a new set of task configs")));
+        }
+        if !self.core.schedule.borrow().runs(&self.job, Some(self.revision)) {
+            return Err(ConnectError::config(format!("{cannot} as it has already been revoked from this worker")));
+        }
+        let is_member = self.core.membership.borrow().is_member();
+        if is_member {
+            Ok(configs)
+        } else {
+            Err(ConnectError::retriable(format!("{cannot} as this worker has lost contact with its group")))
+        }
+    }
+}
+
+#[async_trait]
+impl SourceGate for Gate {
+    async fn fence_zombies(&self) -> Result<(), ConnectError> {
+        let (name, mut pauses) = (&self.job.connector, PAUSES_MS.into_iter());
+        // The check also keeps a zombie from starting a producer, which would fence its successor.
+        while !is_fenced(&*self.check().await?, name, self.revision) {
+            let fenced = match self.core.fence_zombies(name).await {
+                Err(HerderError::Forward { url, .. }) => self.core.call_leader(&url, LeaderCall::Fence, name, Bytes::new()).await,
+                fenced => fenced,
+            };
+            match (fenced, pauses.next()) {
+                (Ok(()), _) => return self.check().await.map(drop),
+                (Err(_), Some(pause)) => sleep(Duration::from_millis(pause)).await,
+                (Err(error), None) => return Err(ConnectError::failed(format!("cannot fence the earlier tasks of {name}: {error}"))),
+            }
+        }
+        Ok(())
+    }
+
+    async fn verify(&self) -> Result<(), ConnectError> {
+        self.check().await.map(drop)
+    }
+}

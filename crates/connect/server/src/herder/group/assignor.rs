@@ -1,0 +1,288 @@
+//! The leader's choice of who runs which connector and task. It is pure.
+//!
+//! Invariant: a job is assigned only if no member holds it. So a job moves in two rounds: the first
+//! revokes it, and its worker stops it before it joins the second.
+//!
+//! Source: `IncrementalCooperativeAssignor`, `EagerAssignor`; KIP-415.
+//!
+//! Differs: a worker that returns within the delay gets its jobs back at once, where Java waits for
+//! the end of the delay. One revocation is enough to balance, so none is postponed.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ottla_connect_core::storage::{Job, Jobs};
+use ottla_wire::internal::{Collect, SharedSort};
+
+use super::protocol::{Assignment, Protocol, WorkerState};
+
+/// The members by their ids.
+pub(crate) type Members = BTreeMap<String, WorkerState>;
+
+/// The jobs that only one member may run.
+pub(crate) struct Reserved<'a> {
+    pub(crate) member: &'a str,
+    pub(crate) jobs: &'a dyn Fn(&Job) -> bool,
+}
+
+#[derive(Clone)]
+struct Owner {
+    member: String,
+    url: String,
+}
+
+/// What a leader remembers of its last round. A new leader begins with nothing, so it cannot tell
+/// lost jobs from new ones and assigns both at once.
+pub(crate) struct Assignor {
+    max_delay: Duration,
+    members: BTreeSet<String>,
+    /// Includes the jobs that wait for a worker that has left.
+    owners: BTreeMap<Job, Owner>,
+    /// When those stop waiting.
+    deadline: Option<Duration>,
+}
+
+/// One member's part of a round.
+struct Load<'a> {
+    member: &'a str,
+    url: &'a str,
+    kept: Vec<&'a Job>,
+    result: Assignment,
+}
+
+impl<'a> Load<'a> {
+    fn assign(&mut self, job: &'a Job) {
+        self.kept.push(job);
+        self.result.assigned.insert(job.clone());
+    }
+
+    fn count(&self, of_tasks: bool) -> usize {
+        self.kept.iter().filter(|job| job.task.is_some() == of_tasks).count()
+    }
+}
+
+impl Assignor {
+    pub(crate) fn new(max_delay: Duration) -> Assignor {
+        Assignor { max_delay, members: BTreeSet::new(), owners: BTreeMap::new(), deadline: None }
+    }
+
+    /// Does as [`Assignor::assign`] with all jobs but the reserved ones, which go to their member.
+    pub(crate) fn assign_but(
+        &mut self,
+        reserved: &Reserved<'_>,
+        protocol: Protocol,
+        configured: &Jobs,
+        members: &Members,
+        now: Duration,
+    ) -> BTreeMap<String, Assignment> {
+        let split = |jobs: &Jobs| -> (Jobs, Jobs) { jobs.iter().cloned().partition(|job| (reserved.jobs)(job)) };
+        let (mut sharing, mut held) = (members.clone(), BTreeMap::new());
+        for (member, state) in &mut sharing {
+            let (own, shared) = split(&state.held);
+            state.held = shared;
+            held.insert(member.clone(), if protocol == Protocol::Eager { Jobs::new() } else { own });
+        }
+        let (wanted, shared) = split(configured);
+        let mut assignments = self.assign(protocol, &shared, &sharing, now);
+        let of_others: Jobs = held.iter().filter(|(member, _)| *member != reserved.member).flat_map(|(_, jobs)| jobs.clone()).collect();
+        let allowed = &wanted - &of_others;
+        for (member, assignment) in &mut assignments {
+            if member == reserved.member {
+                assignment.assigned.extend(&allowed - &held[member]);
+                assignment.revoked.extend(&held[member] - &allowed);
+            } else {
+                assignment.revoked.extend(held[member].iter().cloned());
+            }
+        }
+        assignments
+    }
+
+    /// Returns the jobs and the delay for each member. `now` counts from any fixed moment.
+    pub(crate) fn assign(
+        &mut self,
+        protocol: Protocol,
+        configured: &Jobs,
+        members: &Members,
+        now: Duration,
+    ) -> BTreeMap<String, Assignment> {
+        let mut loads: Vec<Load<'_>> = members
+            .iter()
+            .map(|(member, state)| Load { member, url: &state.url, kept: Vec::new(), result: Assignment::default() })
+            .collect();
+        let mut holders: BTreeMap<&Job, usize> = BTreeMap::new();
+        for job in members.values().filter(|_| protocol != Protocol::Eager).flat_map(|state| &state.held) {
+            *holders.entry(job).or_default() += 1;
+        }
+        for (load, state) in loads.iter_mut().zip(members.values()).filter(|_| protocol != Protocol::Eager) {
+            for job in &state.held {
+                // Two copies of a task may have fenced each other, so neither stays.
+                match configured.contains(job) && holders[job] == 1 {
+                    true => load.kept.push(job),
+                    false => drop(load.result.revoked.insert(job.clone())),
+                }
+            }
+        }
+
+        let deadline = self.deadline.unwrap_or(now + self.max_delay);
+        let may_wait = protocol != Protocol::Eager && now < deadline;
+        let (mut free, mut waiting) = (Vec::new(), BTreeMap::new());
+        for job in configured.iter().filter(|job| !holders.contains_key(job)) {
+            match self.owners.get(job).filter(|owner| may_wait && !members.contains_key(&owner.member)) {
+                None => free.push(job),
+                Some(owner) => match loads.iter_mut().find(|load| load.url == owner.url && !self.members.contains(load.member)) {
+                    Some(returned) => returned.assign(job),
+                    None => drop(waiting.insert(job.clone(), owner.clone())),
+                },
+            }
+        }
+        self.deadline = (!waiting.is_empty()).then_some(deadline);
+
+        for of_tasks in [false, true] {
+            let is_of_kind = |job: &&Job| job.task.is_some() == of_tasks;
+            if waiting.is_empty() {
+                revoke_excess(&mut loads, of_tasks, configured.iter().filter(is_of_kind).count(), &mut free);
+            }
+            let mut counts: Vec<usize> = loads.iter().map(|load| load.count(of_tasks)).collect();
+            for job in free.iter().copied().filter(is_of_kind) {
+                if let Some((count, load)) = counts.iter_mut().zip(&mut loads).min_by_key(|(count, _)| **count) {
+                    *count += 1;
+                    load.assign(job);
+                }
+            }
+        }
+
+        self.members = members.keys().cloned().collect_set();
+        self.owners = waiting;
+        for load in &loads {
+            let owner = Owner { member: load.member.to_owned(), url: load.url.to_owned() };
+            self.owners.extend(load.kept.iter().map(|job| ((*job).clone(), owner.clone())));
+        }
+        // The wire has whole milliseconds, and zero would mean that nothing waits.
+        let delay = self.deadline.map_or(Duration::ZERO, |deadline| (deadline - now).max(Duration::from_millis(1)));
+        loads.into_iter().map(|load| (load.member.to_owned(), Assignment { delay, ..load.result })).collect_map()
+    }
+}
+
+/// Takes from each member what it has beyond its share of `total`. A job that was assigned in this
+/// round has not started, and is free at once.
+fn revoke_excess<'a>(loads: &mut [Load<'a>], of_tasks: bool, total: usize, free: &mut Vec<&'a Job>) {
+    let members = loads.len();
+    loads.shared_sort_by_cached_key(|load| Reverse(load.count(of_tasks)));
+    for (rank, load) in loads.iter_mut().enumerate() {
+        let share = total / members + usize::from(rank < total % members);
+        let excess = load.count(of_tasks).saturating_sub(share);
+        // The highest numbers go first, which spreads the tasks of each connector.
+        load.kept.shared_sort_by_key(|job| (job.task.is_some() == of_tasks, job.task));
+        for job in load.kept.split_off(load.kept.len() - excess) {
+            match load.result.assigned.remove(job) {
+                true => free.push(job),
+                false => drop(load.result.revoked.insert(job.clone())),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn configured(tasks: &[u32]) -> Jobs {
+        let of_connector =
+            |(name, count): (usize, &u32)| (0..*count).map(Some).chain([None]).map(move |task| Job { connector: name.to_string(), task });
+        tasks.iter().enumerate().flat_map(of_connector).collect()
+    }
+
+    fn member(id: &str, url: &str) -> (String, WorkerState) {
+        (id.to_owned(), WorkerState { url: url.to_owned(), ..WorkerState::default() })
+    }
+
+    /// Plays a round in which all members do as they are told.
+    fn round(assignor: &mut Assignor, jobs: &Jobs, members: &mut Members, now: Duration) -> BTreeMap<String, Assignment> {
+        let assignments = assignor.assign(Protocol::Sessioned, jobs, members, now);
+        for (id, state) in members {
+            state.held = &(&state.held - &assignments[id].revoked) | &assignments[id].assigned;
+        }
+        assignments
+    }
+
+    #[test]
+    fn lost_jobs_wait_for_their_worker_until_the_delay_ends() {
+        for returns in [true, false] {
+            let (mut assignor, jobs) = (Assignor::new(10 * SECOND), configured(&[2, 2]));
+            let mut members: Members = [member("a1", "a"), member("b1", "b")].into();
+            round(&mut assignor, &jobs, &mut members, SECOND);
+            let lost = members.remove("b1").unwrap().held;
+            assert_eq!(round(&mut assignor, &jobs, &mut members, SECOND)["a1"], Assignment { delay: 10 * SECOND, ..Assignment::default() });
+            assert_eq!(round(&mut assignor, &jobs, &mut members, 4 * SECOND)["a1"].delay, 7 * SECOND);
+            members.extend(returns.then(|| member("b2", "b")));
+            let (now, heir) = if returns { (5 * SECOND, "b2") } else { (11 * SECOND, "a1") };
+            assert_eq!(round(&mut assignor, &jobs, &mut members, now)[heir], Assignment { assigned: lost, ..Assignment::default() });
+        }
+    }
+
+    #[test]
+    fn a_new_worker_gets_tasks_of_each_connector() {
+        let (mut assignor, jobs) = (Assignor::new(SECOND), configured(&[2, 2]));
+        let mut members: Members = [member("a", "a")].into();
+        round(&mut assignor, &jobs, &mut members, SECOND);
+        members.extend([member("b", "b")]);
+        assert!(round(&mut assignor, &jobs, &mut members, SECOND)["b"].assigned.is_empty());
+        let assigned = &round(&mut assignor, &jobs, &mut members, SECOND)["b"].assigned;
+        assert_eq!(*assigned, [Job::task("0", 1), Job::connector("1"), Job::task("1", 1)].into());
+    }
+
+    #[test]
+    fn reserved_jobs_go_to_their_member_when_the_others_have_stopped_them() {
+        let (mut assignor, jobs) = (Assignor::new(SECOND), configured(&[2, 2]));
+        let mut members: Members = [member("a", "u"), member("b", "u")].into();
+        round(&mut assignor, &jobs, &mut members, SECOND);
+        let reserved = Reserved { member: "b", jobs: &|job| job.task.is_none() };
+        let connectors = |state: &WorkerState| state.held.iter().filter(|job| job.task.is_none()).count();
+        for expected in [[0, 1], [0, 2], [0, 2]] {
+            let assignments = assignor.assign_but(&reserved, Protocol::Sessioned, &jobs, &members, SECOND);
+            for (id, state) in &mut members {
+                state.held = &(&state.held - &assignments[id].revoked) | &assignments[id].assigned;
+            }
+            assert_eq!([connectors(&members["a"]), connectors(&members["b"])], expected);
+            assert_eq!(members["a"].held.len(), 2);
+        }
+        let eager = assignor.assign_but(&reserved, Protocol::Eager, &jobs, &members, SECOND);
+        assert_eq!([eager["a"].assigned.len(), eager["b"].assigned.len()], [2, 4]);
+    }
+
+    proptest! {
+        /// The members begin with any jobs, also the same ones and deleted ones.
+        #[test]
+        fn two_rounds_give_each_job_to_one_member_and_all_an_equal_share(
+            tasks in prop::collection::vec(0..6_u32, 0..5),
+            held in prop::collection::vec(prop::collection::vec((0..6_u8, prop::option::of(0..7_u32)), 0..12), 1..5),
+        ) {
+            let (mut assignor, jobs) = (Assignor::new(SECOND), configured(&tasks));
+            let mut members = Members::new();
+            for (id, held) in held.into_iter().enumerate() {
+                let held = held.into_iter().map(|(name, task)| Job { connector: name.to_string(), task }).collect();
+                members.insert(id.to_string(), WorkerState { held, ..WorkerState::default() });
+            }
+            for _ in 0..2 {
+                let before: Jobs = members.values().flat_map(|state| state.held.clone()).collect();
+                prop_assert!(round(&mut assignor, &jobs, &mut members, SECOND).values().all(|it| it.assigned.is_disjoint(&before)));
+            }
+            prop_assert!(round(&mut assignor, &jobs, &mut members, SECOND).values().all(|it| *it == Assignment::default()));
+            let eager = assignor.assign(Protocol::Eager, &jobs, &members, SECOND).into_values().map(|it| it.assigned).collect();
+            for shares in [members.into_values().map(|state| state.held).collect::<Vec<_>>(), eager] {
+                let mut all: Vec<&Job> = shares.iter().flatten().collect();
+                all.shared_sort();
+                prop_assert!(all.into_iter().eq(&jobs));
+                for of_tasks in [false, true] {
+                    let counts = || shares.iter().map(|share| share.iter().filter(|job| job.task.is_some() == of_tasks).count());
+                    prop_assert!(counts().max().unwrap() <= counts().min().unwrap() + 1);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! What a herder does for the connectors that move between its group and Java's, and for the choice
+//! of the worker that runs Java's.
+
+use std::future::pending;
+
+use ottla_connect_api::{JsonMap, Properties};
+use ottla_connect_core::storage::Job;
+use ottla_connect_rest::bodies::TargetState;
+use ottla_connect_worker::OffsetChanges;
+
+use super::Herder;
+use super::error::{HerderError, Result};
+use super::membership::Leader;
+
+impl Herder {
+    /// Succeeds in the leader, which alone gives names to connectors of either group.
+    pub(crate) async fn require_leader(&self) -> Result<()> {
+        self.core().await?.begin_change("Only the leader can change this connector.").await.map(drop)
+    }
+
+    /// Returns the URL of the leader, if that is known to be another worker.
+    pub(crate) fn other_leader(&self) -> Option<String> {
+        if let Leader::Other { url } = &self.started()?.membership.borrow().leader { Some(url.clone()) } else { None }
+    }
+
+    pub(crate) async fn until_leader(&self) {
+        self.until(|leader| matches!(leader, Leader::This { .. })).await;
+    }
+
+    pub(crate) async fn until_follower(&self) {
+        self.until(|leader| matches!(leader, Leader::Other { .. })).await;
+    }
+
+    async fn until(&self, condition: fn(&Leader) -> bool) {
+        let Ok(core) = self.core().await else { return pending().await };
+        let _ = core.membership.subscribe().wait_for(|group| condition(&group.leader)).await;
+    }
+
+    pub(crate) async fn target_state(&self, name: &str) -> Result<TargetState> {
+        Ok(self.core().await?.configs.snapshot().target_state(name))
+    }
+
+    /// Stops a connector, and waits until no worker has a task of it. Callers limit the time.
+    pub(crate) async fn stop_everywhere(&self, name: &str) -> Result<()> {
+        self.set_target_state(name, TargetState::Stopped).await?;
+        let (mut membership, tasks) = (self.core().await?.membership.subscribe(), Job::task(name, 0)..=Job::task(name, u32::MAX));
+        let _ = membership.wait_for(|group| group.owners.range(tasks.clone()).next().is_none()).await;
+        Ok(())
+    }
+
+    /// Returns the offsets at which a connector with this config would begin.
+    pub(crate) async fn offsets_for(&self, name: &str, config: &Properties) -> Result<Vec<(JsonMap, JsonMap)>> {
+        Ok(self.core().await?.worker.offsets(name, config).await?)
+    }
+
+    /// Returns whether this worker has the class and the secrets of a config.
+    pub(crate) async fn can_read(&self, config: &Properties) -> Result<bool> {
+        Ok(self.core().await?.worker.resolve(config).await.is_ok())
+    }
+
+    /// Returns what the worker's own store has for a source, whatever its config is.
+    pub(crate) async fn offsets_by_name(&self, name: &str) -> Result<Vec<(JsonMap, JsonMap)>> {
+        Ok(self.core().await?.worker.offsets_by_name(name).await?)
+    }
+
+    /// Changes the offsets of a connector that is stopped, or does not exist yet.
+    pub(crate) async fn set_offsets_for(&self, name: &str, config: &Properties, changes: OffsetChanges) -> Result<()> {
+        self.core().await?.worker.modify_offsets(name, config, Some(changes)).await.map(drop).map_err(HerderError::of_request)
+    }
+}

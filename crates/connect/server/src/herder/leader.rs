@@ -1,0 +1,104 @@
+//! The leader's writes to the config topic, and how the other workers ask for them.
+//!
+//! Source: `DistributedHerder`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_connect_api::Properties;
+use ottla_connect_core::storage::{ConfigRecord, ConfigState, Writer};
+use ottla_connect_rest::bodies::TargetState;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use tokio::time::timeout;
+
+use super::core::{Core, PATIENCE, too_slow};
+use super::error::{HerderError, Result};
+use super::leader_client::{LeaderCall, LeaderRequest};
+use super::membership::{Leader, Membership};
+
+/// The leader's hold on the config topic. `configs` stay as they are until it writes or is dropped,
+/// but for target states that other workers write.
+pub(super) struct Change {
+    writer: Writer,
+    pub(super) configs: Arc<ConfigState>,
+}
+
+impl Change {
+    /// Writes each batch when the one before it is safe, and reads them back.
+    pub(super) async fn write(self, batches: Vec<Vec<ConfigRecord>>) -> Result<()> {
+        Ok(timeout(PATIENCE, self.writer.write(batches)).await.map_err(|_| too_slow(PATIENCE))??)
+    }
+}
+
+impl Core {
+    /// Succeeds in the leader. A follower waits for the end of a rebalance, which may bring another
+    /// leader, and then names that one with `reason`.
+    pub(super) async fn require_leader(&self, reason: &'static str) -> Result<()> {
+        let is_known = |group: &Membership| group.term().is_some() || (group.is_member() && !group.is_rebalancing);
+        let _ = timeout(PATIENCE, self.membership.subscribe().wait_for(is_known)).await;
+        let group = self.membership.borrow();
+        match &group.leader {
+            Leader::This { .. } if is_known(&group) => Ok(()),
+            Leader::Other { url } if is_known(&group) => Err(HerderError::Forward { url: url.clone(), reason }),
+            Leader::Unknown(cause) => Err(HerderError::RebalanceNeeded(format!("Request cannot be completed because {cause}"))),
+            _ => Err(rebalancing()),
+        }
+    }
+
+    /// Fails as [`Core::require_leader`] does.
+    pub(super) async fn begin_change(&self, reason: &'static str) -> Result<Change> {
+        self.require_leader(reason).await?;
+        let claiming = async {
+            let mut writer = self.configs.writer().await;
+            let term = self.membership.borrow().term().ok_or_else(rebalancing)?;
+            let configs = writer.claim(term).await?;
+            // The claim may have taken longer than the leadership.
+            let still_leads = self.membership.borrow().term() == Some(term);
+            if still_leads { Ok(Change { writer, configs }) } else { Err(rebalancing()) }
+        };
+        timeout(PATIENCE, claiming).await.map_err(|_| too_slow(PATIENCE))?
+    }
+
+    pub(super) async fn write_task_configs(&self, name: &str, configs: &[Properties]) -> Result<()> {
+        let change = self.begin_change("Only the leader may write task configurations.").await?;
+        if !change.configs.connectors.contains_key(name) {
+            return Err(HerderError::connector_not_found(name));
+        }
+        if !configs.is_empty() && change.configs.target_state(name) == TargetState::Stopped {
+            return Err(HerderError::BadRequest(format!("Cannot submit non-empty set of task configs for stopped connector {name}")));
+        }
+        let tasks: Vec<_> = (0..).zip(configs).map(|(task, config)| ConfigRecord::Task(name.to_owned(), task, config.clone())).collect();
+        let commit = ConfigRecord::Commit(name.to_owned(), u32::try_from(tasks.len()).unwrap_or(u32::MAX));
+        change.write(vec![tasks, vec![commit]]).await
+    }
+
+    /// Asks the leader at `url`, and reads what it has written.
+    pub(super) async fn call_leader(&self, url: &str, call: LeaderCall, connector: &str, body: Bytes) -> Result<()> {
+        let (Some(client), Some(cluster)) = (&self.surroundings.leader_client, &self.cluster) else {
+            let text = "this worker has no way to reach the leader; give MirrorMaker dedicated.mode.enable.internal.rest=true";
+            return Err(HerderError::Failed(text.to_owned()));
+        };
+        // The leader may just have written a new key.
+        let signature = self.latest_configs(PATIENCE).await?.session_key.as_ref().map(|key| cluster.signing.sign(key, &body));
+        let sent = client.send(LeaderRequest { leader_url: url, call, connector, body, signature }).await;
+        self.latest_configs(PATIENCE).await?;
+        sent.map_err(|error| HerderError::Failed(format!("the request to the leader at {url} has failed: {error}")))
+    }
+
+    /// Fences the leaders before this one, and writes a session key if one is due. Returns when the
+    /// next one is.
+    pub(super) async fn lead(&self) -> Result<Duration> {
+        let change = self.begin_change("Only the leader may write a session key.").await?;
+        let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.needs_signatures()) else { return Ok(Duration::MAX) };
+        let now = SystemClock::new().now_ms();
+        if cluster.signing.time_left(change.configs.session_key.as_ref(), now).is_zero() {
+            change.write(vec![vec![ConfigRecord::SessionKey(cluster.signing.new_key(now)?)]]).await?;
+        }
+        Ok(cluster.signing.time_left(self.configs.snapshot().session_key.as_ref(), now))
+    }
+}
+
+pub(super) fn rebalancing() -> HerderError {
+    HerderError::RebalanceNeeded("Request cannot be completed because a rebalance is expected".to_owned())
+}

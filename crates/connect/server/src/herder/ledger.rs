@@ -1,0 +1,105 @@
+//! The requests about a connector's ledger and snapshots. Any worker handles them, because both
+//! lie in the status store, from which the task's worker reads.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+
+use ottla_connect_core::storage::{EntryKey, Snapshot, SnapshotState, StatusRecord};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use tokio::time::timeout;
+
+use super::Herder;
+use super::core::{Core, PATIENCE};
+use super::error::{HerderError, Result};
+
+/// The most snapshots that a connector may have before it.
+const MAX_OPEN_SNAPSHOTS: usize = 1000;
+const MAX_TABLE_BYTES: usize = 1000;
+
+impl Core {
+    async fn store(&self, records: &[StatusRecord]) -> Result<()> {
+        let away = |_| HerderError::Failed("the status topic has not taken the change in time; check the brokers".to_owned());
+        Ok(timeout(PATIENCE, self.statuses.store(records)).await.map_err(away)??)
+    }
+
+    /// Removes what is stored about a connector that was deleted.
+    pub(super) async fn forget_ledger(&self, name: &str) -> Result<()> {
+        let records = self.statuses.read().removals(name);
+        self.store(&records).await
+    }
+}
+
+impl Herder {
+    /// Removes the entries of these tables, or without any all. Returns how many there were.
+    pub(crate) async fn clear_ledger(&self, name: &str, tables: &[&str]) -> Result<usize> {
+        self.connector_info(name).await?;
+        let core = self.core().await?;
+        core.store(&[]).await?;
+        let is_meant = |key: &&EntryKey| tables.is_empty() || tables.contains(&key.table.as_str());
+        let (count, records) = {
+            let stored = core.statuses.read();
+            let keys = stored.ledgers.get(name).into_iter().flat_map(BTreeMap::keys).filter(is_meant);
+            let records: Vec<_> = keys.map(|key| StatusRecord::Entry(name.to_owned(), key.clone(), None)).collect();
+            (stored.ledger_of(name).iter().map(|(key, _)| key).filter(is_meant).count(), records)
+        };
+        core.store(&records).await.map(|()| count)
+    }
+
+    /// Asks the connector's task to read tables again. Returns each request with its id. A table
+    /// that waits already keeps its request.
+    pub(crate) async fn request_snapshots(&self, name: &str, tables: &[String]) -> Result<Vec<(String, Snapshot)>> {
+        let (info, core) = (self.connector_info(name).await?, self.core().await?);
+        let refuse = |message: String| Err(HerderError::BadRequest(message));
+        if self.config.like_kafka() {
+            return refuse("A worker with KAFKA_CLI_COMPAT takes no requests for snapshots; send the connector a signal".to_owned());
+        }
+        if !core.worker.reads_tables_again(&info.config).await.map_err(HerderError::of_request)? {
+            return refuse(format!("Connector {name} cannot read a table again; only sources that follow a database's log can"));
+        }
+        if tables.iter().any(|table| table.trim().is_empty() || table.len() > MAX_TABLE_BYTES) {
+            return refuse(format!("A table's name has 1 to {MAX_TABLE_BYTES} bytes"));
+        }
+        // A request that another worker has taken, or that has just begun, must be known.
+        core.store(&[]).await?;
+        let mut open = core.statuses.read().snapshots.get(name).cloned().unwrap_or_default();
+        open.retain(|_, snapshot| !snapshot.state.has_ended() && !snapshot.is_signal);
+        if open.len() + tables.len() > MAX_OPEN_SNAPSHOTS {
+            return refuse(format!("A connector may have {MAX_OPEN_SNAPSHOTS} snapshots before it; ask again when some are done"));
+        }
+        let (timestamp, unique) = (SystemClock::new().now_ms(), RandomState::new().hash_one(name));
+        let (mut requests, mut records) = (Vec::new(), Vec::new());
+        for (place, table) in tables.iter().enumerate() {
+            let waiting = open.iter().find(|(_, snapshot)| snapshot.state == SnapshotState::Waiting && snapshot.table == *table);
+            let id = waiting.map_or_else(|| format!("{timestamp:013}-{place:03}-{unique:016x}"), |(id, _)| id.clone());
+            let snapshot = open.entry(id.clone()).or_insert_with(|| {
+                let new =
+                    Snapshot { table: table.clone(), state: SnapshotState::Waiting, rows: 0, error: None, timestamp, is_signal: false };
+                records.push(StatusRecord::Snapshot(name.to_owned(), id.clone(), Some(new.clone())));
+                new
+            });
+            requests.push((id, snapshot.clone()));
+        }
+        core.store(&records).await.map(|()| requests)
+    }
+
+    /// Ends the snapshots of these tables that wait or run, or without any all. Returns them with
+    /// their ids. The task hears of it when it next looks for requests.
+    pub(crate) async fn cancel_snapshots(&self, name: &str, tables: &[&str]) -> Result<Vec<(String, Snapshot)>> {
+        self.connector_info(name).await?;
+        let core = self.core().await?;
+        core.store(&[]).await?;
+        let mut open = core.statuses.read().snapshots.get(name).cloned().unwrap_or_default();
+        open.retain(|_, snapshot| !snapshot.state.has_ended());
+        if let Some(table) = tables.iter().find(|table| open.values().all(|snapshot| snapshot.table != **table)) {
+            let message = format!("No snapshot of {table} waits or runs; write the table as the status of {name} has it");
+            return Err(HerderError::NotFound(message));
+        }
+        open.retain(|_, snapshot| tables.is_empty() || tables.contains(&snapshot.table.as_str()));
+        let (timestamp, mut records) = (SystemClock::new().now_ms(), Vec::new());
+        for (id, snapshot) in &mut open {
+            (snapshot.state, snapshot.timestamp) = (SnapshotState::Cancelled, timestamp);
+            records.push(StatusRecord::Snapshot(name.to_owned(), id.clone(), Some(snapshot.clone())));
+        }
+        core.store(&records).await.map(|()| open.into_iter().collect())
+    }
+}

@@ -1,0 +1,129 @@
+//! The herder keeps the configs and statuses of connectors, and decides what its worker runs.
+//!
+//! A request writes records to the config store. The [`schedule`] compares the stored configs and the
+//! jobs that the [`group`] has assigned with what runs, and starts and stops the difference. A
+//! standalone herder is the same with its stores in memory, and with all jobs assigned to it.
+//!
+//! Source: `AbstractHerder`, `StandaloneHerder`, `DistributedHerder`.
+
+mod answers;
+mod applied_secrets;
+mod changes;
+mod core;
+mod error;
+mod fencing;
+mod fuzz;
+mod group;
+mod handover;
+mod leader;
+mod leader_client;
+mod ledger;
+mod life;
+mod membership;
+mod queries;
+mod reports;
+mod restarts;
+mod runner;
+mod schedule;
+mod settings;
+mod signing;
+#[cfg(test)]
+mod sim;
+mod upkeep;
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+pub(crate) use self::answers::{ConnectorInfo, ConnectorStateInfo, Health};
+use self::core::Core;
+pub(crate) use self::error::HerderError;
+pub use self::fuzz::fuzz;
+pub(crate) use self::leader_client::{LeaderCall, LeaderClient, LeaderRequest, Signature};
+use self::membership::Leader;
+use self::settings::ClusterSettings;
+pub(crate) use self::settings::{NO_URL, SetLogLevel, Surroundings};
+use ottla_connect_core::config::WorkerConfig;
+use ottla_connect_core::plugins::Plugins;
+
+enum Phase {
+    /// With what the herder waits for.
+    Starting(String),
+    Running(Arc<Core>),
+    Stopped,
+}
+
+/// Callers limit the time of a request, and may drop it at any moment. A request that comes before
+/// the herder is ready waits for that.
+pub(crate) struct Herder {
+    config: Arc<WorkerConfig>,
+    plugins: Arc<Plugins>,
+    surroundings: Arc<Surroundings>,
+    /// `None` in standalone mode.
+    cluster: Option<Arc<ClusterSettings>>,
+    phase: watch::Sender<Phase>,
+}
+
+impl Herder {
+    /// Returns at once; [`Herder::run`] does the work.
+    pub(crate) fn standalone(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings) -> Arc<Herder> {
+        Herder::new(config, plugins, surroundings, None)
+    }
+
+    /// As [`Herder::standalone`]. It fails if the keys of the worker's config contradict each other.
+    pub(crate) fn distributed(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, surroundings: Surroundings) -> anyhow::Result<Arc<Herder>> {
+        let cluster = Arc::new(ClusterSettings::new(&config)?);
+        Ok(Herder::new(config, plugins, surroundings, Some(cluster)))
+    }
+
+    fn new(
+        config: Arc<WorkerConfig>,
+        plugins: Arc<Plugins>,
+        surroundings: Surroundings,
+        cluster: Option<Arc<ClusterSettings>>,
+    ) -> Arc<Herder> {
+        let phase = watch::Sender::new(Phase::Starting("this worker is reading its configs and offsets".to_owned()));
+        Arc::new(Herder { config, plugins, surroundings: Arc::new(surroundings), cluster, phase })
+    }
+
+    async fn core(&self) -> error::Result<Arc<Core>> {
+        match self.phase.subscribe().wait_for(|phase| !matches!(phase, Phase::Starting(_))).await.as_deref() {
+            Ok(Phase::Running(core)) => Ok(Arc::clone(core)),
+            _ => Err(HerderError::Failed("Worker is shutting down".to_owned())),
+        }
+    }
+
+    /// Returns the core without waiting for it.
+    fn started(&self) -> Option<Arc<Core>> {
+        if let Phase::Running(core) = &*self.phase.borrow() { Some(Arc::clone(core)) } else { None }
+    }
+
+    /// Waits until the herder has started. A distributed one has then joined its group. It waits for
+    /// ever if [`Herder::run`] ends before.
+    pub(crate) async fn ready(&self) {
+        let Ok(core) = self.core().await else { return std::future::pending().await };
+        let _ = core.membership.subscribe().wait_for(|group| group.is_member()).await;
+    }
+
+    /// Ends the wait for the config in a connector's file, which is stored now or never will be.
+    pub(crate) fn withdraw(&self, connector: &str) {
+        if let Some(core) = self.started() {
+            core.reschedule(&mut |schedule| schedule.withdraw(connector));
+        }
+    }
+
+    pub(crate) fn health(&self) -> Health {
+        match &*self.phase.borrow() {
+            Phase::Starting(reason) => Health::Starting(reason.clone()),
+            Phase::Stopped => Health::Unhealthy("this worker is shutting down".to_owned()),
+            Phase::Running(core) => {
+                let group = core.membership.borrow();
+                match &group.leader {
+                    Leader::Unknown(reason) if group.generation == 0 => Health::Starting(reason.clone()),
+                    Leader::Unknown(reason) => Health::Unhealthy(reason.clone()),
+                    _ => Health::Healthy,
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The requests that change nothing. Every worker answers them from what it has read, also during
+//! a rebalance.
+//!
+//! Source: `AbstractHerder`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_connect_api::internal::Gauges;
+use ottla_connect_api::{JsonMap, Properties};
+use ottla_connect_core::plugins::PluginType;
+use ottla_connect_core::storage::{ConfigState, Job, Status, StoredConnector};
+use ottla_connect_worker::{Counts, TaskId};
+
+use super::Herder;
+use super::answers::{ConnectorInfo, ConnectorStateInfo};
+use super::core::Core;
+use super::error::{HerderError, Result};
+
+const CATCH_UP: Duration = Duration::from_secs(1);
+
+impl Core {
+    /// Returns the configs. It catches up first if they lack the connector, which a user may just
+    /// have created through another worker.
+    pub(super) async fn configs_with(&self, name: &str) -> Arc<ConfigState> {
+        let known = self.configs.snapshot();
+        if known.connectors.contains_key(name) { known } else { self.latest_configs(CATCH_UP).await.unwrap_or(known) }
+    }
+
+    async fn connector(&self, name: &str) -> Result<Arc<StoredConnector>> {
+        self.configs_with(name).await.connectors.get(name).cloned().ok_or_else(|| HerderError::connector_not_found(name))
+    }
+
+    pub(super) fn kind(&self, config: &Properties) -> &'static str {
+        self.worker.plugins().connector_type(config).map_or("unknown", PluginType::name)
+    }
+
+    /// The configs decide what exists, because a status is removed a moment after its job. The ledger
+    /// and the snapshots stay empty, because they may be long and few callers need them.
+    pub(super) fn connector_status(&self, configs: &ConfigState, name: &str) -> Option<ConnectorStateInfo> {
+        let (stored, statuses) = (configs.connectors.get(name)?, self.statuses.read());
+        let connector = statuses.jobs.get(&Job::connector(name))?.clone();
+        let tasks = statuses.jobs.range(Job::task(name, 0)..Job::task(name, stored.task_count()));
+        let tasks = tasks.filter_map(|(job, status)| Some((job.task?, status.clone()))).collect();
+        let (ledger, snapshots) = Default::default();
+        Some(ConnectorStateInfo { name: name.to_owned(), connector, tasks, ledger, snapshots, kind: self.kind(&stored.config) })
+    }
+
+    fn with_ledger(&self, mut info: ConnectorStateInfo) -> ConnectorStateInfo {
+        if !self.worker.config().like_kafka() {
+            let statuses = self.statuses.read();
+            info.ledger = statuses.ledger_of(&info.name);
+            info.snapshots = statuses.snapshots.get(&info.name).cloned().unwrap_or_default();
+        }
+        info
+    }
+}
+
+impl Herder {
+    /// Returns the names in their order.
+    pub(crate) async fn connectors(&self) -> Result<Vec<String>> {
+        Ok(self.core().await?.configs.snapshot().connectors.keys().cloned().collect())
+    }
+
+    pub(crate) async fn connector_info(&self, name: &str) -> Result<ConnectorInfo> {
+        let core = self.core().await?;
+        let stored = core.connector(name).await?;
+        Ok(ConnectorInfo {
+            name: name.to_owned(),
+            config: stored.config.clone(),
+            task_count: stored.task_count(),
+            kind: core.kind(&stored.config),
+        })
+    }
+
+    /// Returns the config of each task, in the order of their numbers.
+    pub(crate) async fn task_configs(&self, name: &str) -> Result<Vec<Properties>> {
+        Ok(self.core().await?.connector(name).await?.tasks.clone())
+    }
+
+    pub(crate) async fn connector_status(&self, name: &str) -> Result<ConnectorStateInfo> {
+        let core = self.core().await?;
+        let configs = core.configs_with(name).await;
+        let info = core.connector_status(&configs, name).map(|info| core.with_ledger(info));
+        info.ok_or_else(|| HerderError::NotFound(format!("No status found for connector {name}")))
+    }
+
+    /// Returns the statuses of all connectors at once, and none while the herder starts. Only those
+    /// that this worker runs have their ledgers.
+    pub(crate) fn known_statuses(&self) -> Vec<ConnectorStateInfo> {
+        let Some(core) = self.started() else { return Vec::new() };
+        let configs = core.configs.snapshot();
+        let all = configs.connectors.keys().filter_map(|name| core.connector_status(&configs, name));
+        all.map(|info| if info.connector.worker_id == self.surroundings.worker_id { core.with_ledger(info) } else { info }).collect()
+    }
+
+    /// Returns what each task on this worker has done.
+    pub(crate) fn task_counts(&self) -> BTreeMap<TaskId, Arc<Counts>> {
+        self.started().map(|core| core.worker.task_counts()).unwrap_or_default()
+    }
+
+    /// Returns what the connectors and tasks on this worker report, each with its connector's name.
+    pub(crate) fn gauges(&self) -> Vec<(String, Arc<dyn Gauges>)> {
+        self.started().map(|core| core.worker.gauges()).unwrap_or_default()
+    }
+
+    /// Returns what statuses call this worker.
+    pub(crate) fn worker_id(&self) -> &str {
+        &self.surroundings.worker_id
+    }
+
+    pub(crate) async fn task_status(&self, name: &str, task: u32) -> Result<Status> {
+        let (core, job) = (self.core().await?, Job::task(name, task));
+        let status = core.configs.snapshot().revision_of(&job).and_then(|_| core.statuses.read().jobs.get(&job).cloned());
+        status.ok_or_else(|| HerderError::NotFound(format!("No status found for task {job}")))
+    }
+
+    /// As in Java, a connector that does not exist has none.
+    pub(crate) async fn active_topics(&self, name: &str) -> Result<Vec<String>> {
+        self.require_setting("topic.tracking.enable", "Topic tracking is disabled.")?;
+        let core = self.core().await?;
+        let topics = core.statuses.read().topics.get(name).cloned();
+        Ok(topics.into_iter().flatten().collect())
+    }
+
+    /// Returns each partition with its offset, as REST shows them.
+    pub(crate) async fn offsets(&self, name: &str) -> Result<Vec<(JsonMap, JsonMap)>> {
+        let core = self.core().await?;
+        let connector = core.connector(name).await?;
+        Ok(core.worker.offsets(name, &connector.config).await?)
+    }
+
+    pub(super) fn require_setting(&self, key: &str, refusal: &str) -> Result<()> {
+        if self.config.values().boolean(key) { Ok(()) } else { Err(HerderError::Forbidden(refusal.to_owned())) }
+    }
+}

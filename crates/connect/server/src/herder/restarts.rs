@@ -1,0 +1,84 @@
+//! Restarts of connectors and tasks that a user asks for.
+//!
+//! Source: `RestartRequest`, `RestartPlan`; KIP-745.
+
+use std::sync::Arc;
+
+use ottla_connect_core::storage::{ConfigRecord, Job, RestartRequest, State};
+
+use super::Herder;
+use super::answers::ConnectorStateInfo;
+use super::core::Core;
+use super::error::{HerderError, Result};
+use super::leader::rebalancing;
+
+const ONLY_THE_LEADER: &str = "Only the leader can process restart requests.";
+
+fn is_restarted(request: &RestartRequest, is_task: bool, state: State) -> bool {
+    (request.include_tasks || !is_task) && (!request.only_failed || state == State::Failed)
+}
+
+impl Core {
+    /// Returns the jobs that a request is for, on whichever worker they are.
+    pub(super) fn restart_plan(&self, request: &RestartRequest) -> Vec<Job> {
+        let statuses = self.statuses.read();
+        let jobs = statuses.jobs.range(Job::all_of(&request.connector));
+        jobs.filter(|(job, status)| is_restarted(request, job.task.is_some(), status.state)).map(|(job, _)| job.clone()).collect()
+    }
+
+    /// Restarts a job if it is here. Only the leader knows where else it is.
+    async fn restart(self: &Arc<Core>, job: Job) -> Result<()> {
+        let configs = self.configs_with(&job.connector).await;
+        if !configs.connectors.contains_key(&job.connector) {
+            return Err(HerderError::unknown_connector(&job.connector));
+        }
+        if configs.revision_of(&job).is_none() {
+            return Err(HerderError::NotFound(format!("Unknown task: {job}")));
+        }
+        let mut is_here = false;
+        self.reschedule(&mut |schedule| is_here = schedule.restart(&job));
+        if is_here {
+            self.settle(&|stopping| *stopping == job).await;
+            return Ok(());
+        }
+        self.require_leader(ONLY_THE_LEADER).await?;
+        let url =
+            self.membership.borrow().owners.get(&job).filter(|url| **url != self.surroundings.url).cloned().ok_or_else(rebalancing)?;
+        Err(HerderError::Forward { url, reason: "Cannot restart it since it is not assigned to this member" })
+    }
+}
+
+impl Herder {
+    /// Restarts the connector, but not its tasks.
+    pub(crate) async fn restart_connector(&self, name: &str) -> Result<()> {
+        self.core().await?.restart(Job::connector(name)).await
+    }
+
+    pub(crate) async fn restart_task(&self, name: &str, task: u32) -> Result<()> {
+        self.core().await?.restart(Job::task(name, task)).await
+    }
+
+    /// Tells all workers, and returns the status with `RESTARTING` for what they will restart.
+    pub(crate) async fn restart_connector_and_tasks(
+        &self,
+        name: &str,
+        include_tasks: bool,
+        only_failed: bool,
+    ) -> Result<ConnectorStateInfo> {
+        let core = self.core().await?;
+        let change = core.begin_change(ONLY_THE_LEADER).await?;
+        if !change.configs.connectors.contains_key(name) {
+            return Err(HerderError::unknown_connector(name));
+        }
+        let status = core.connector_status(&change.configs, name);
+        let mut info = status.ok_or_else(|| HerderError::NotFound(format!("Status for connector {name} not found")))?;
+        let request = RestartRequest { connector: name.to_owned(), include_tasks, only_failed };
+        for (is_task, status) in info.tasks.iter_mut().map(|(_, status)| (true, status)).chain([(false, &mut info.connector)]) {
+            if is_restarted(&request, is_task, status.state) {
+                status.state = State::Restarting;
+            }
+        }
+        change.write(vec![vec![ConfigRecord::Restart(request)]]).await?;
+        Ok(info)
+    }
+}

@@ -1,0 +1,63 @@
+//! Carries out the schedule on the worker. Nothing here waits for a connector, so one that hangs
+//! delays no other.
+
+use std::sync::Arc;
+
+use ottla_connect_core::storage::{ConfigState, Job};
+use ottla_connect_rest::bodies::TargetState;
+use ottla_connect_worker::{SourceGate, TaskId};
+
+use super::core::Core;
+use super::fencing::Gate;
+use super::schedule::{Schedule, Step};
+
+impl Core {
+    /// Changes the schedule, and starts and stops what it then calls for.
+    pub(super) fn reschedule(self: &Arc<Core>, change: &mut dyn FnMut(&mut Schedule)) {
+        self.schedule.send_modify(|schedule| {
+            change(schedule);
+            let configs = self.configs.snapshot();
+            for step in schedule.plan(&configs) {
+                match step {
+                    Step::Start(job) => self.start(&job, &configs, schedule.target_state(&job)),
+                    Step::Stop(job) => self.stop(job),
+                    Step::SetTargetState(job, state) => self.worker.set_target_state(&job.connector, job.task, state),
+                }
+            }
+        });
+    }
+
+    /// Follows the configs, and waits until none of the chosen jobs is still stopping here.
+    pub(super) async fn settle(self: &Arc<Core>, is_chosen: &(dyn Fn(&Job) -> bool + Sync)) {
+        self.reschedule(&mut |_| {});
+        let _ = self.schedule.subscribe().wait_for(|schedule| !schedule.stopping().any(is_chosen)).await;
+    }
+
+    fn start(self: &Arc<Core>, job: &Job, configs: &ConfigState, state: TargetState) {
+        let connector = &configs.connectors[&job.connector];
+        let Some(task) = job.task else { return self.worker.start_connector(&job.connector, connector.config.clone(), state) };
+        let is_fenced = self.worker.config().exactly_once() && self.is_source(connector);
+        let gate = is_fenced.then(|| Arc::new(Gate::new(self, job.clone(), connector.tasks_revision)) as Arc<dyn SourceGate>);
+        let config = connector.tasks[task as usize].clone();
+        self.worker.start_task(&TaskId::new(&job.connector, task), connector.config_of_tasks().clone(), config, state, gate);
+    }
+
+    fn stop(self: &Arc<Core>, job: Job) {
+        let core = Arc::clone(self);
+        tokio::spawn(async move {
+            match job.task {
+                Some(task) => core.worker.stop_tasks(&[TaskId::new(&job.connector, task)]).await,
+                None => core.worker.stop_connectors(std::slice::from_ref(&job.connector)).await,
+            }
+            core.reschedule(&mut |schedule| {
+                let is_restarted = schedule.stopped(&job);
+                if is_restarted {
+                    core.reports.restarting(&job);
+                }
+                if is_restarted || !core.configs.snapshot().connectors.contains_key(&job.connector) {
+                    core.worker.pardon(&job.connector);
+                }
+            });
+        });
+    }
+}

@@ -1,0 +1,221 @@
+//! Decides what this worker starts and stops, from the configs and the jobs that it holds. It is
+//! pure.
+//!
+//! Invariant: a task starts with new configs only after the connector's old tasks have stopped,
+//! because the new ones may divide the work differently. On this worker the schedule sees to that.
+//! On the others a rebalance does: a worker stops its outdated tasks before it joins.
+//!
+//! Invariant: a task neither starts nor resumes its work with a config that the user has replaced.
+//!
+//! Differs: Java's tasks do, until their new configs arrive. By then they have written what had
+//! piled up to the old destination, or without the new transforms.
+
+use std::collections::BTreeMap;
+
+use ottla_connect_api::Properties;
+use ottla_connect_core::storage::{ConfigState, Job, Jobs, Revision};
+use ottla_connect_rest::bodies::TargetState;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Start(Job),
+    /// [`Schedule::stopped`] must follow.
+    Stop(Job),
+    SetTargetState(Job, TargetState),
+}
+
+/// A job that the worker has been told to start.
+struct Slot {
+    revision: Revision,
+    target_state: TargetState,
+    is_stopping: bool,
+    must_restart: bool,
+}
+
+pub(super) struct Schedule {
+    /// `None` for a standalone worker, which runs all jobs.
+    held: Option<Jobs>,
+    /// The revision of the configs that the last assignment was made for.
+    assigned_at: Revision,
+    slots: BTreeMap<Job, Slot>,
+    announced: Announced,
+}
+
+/// The configs in the files with which this process has started, until it has stored them.
+pub(crate) type Announced = BTreeMap<String, Properties>;
+
+impl Schedule {
+    pub(super) fn standalone() -> Schedule {
+        Schedule { held: None, assigned_at: Revision::MAX, slots: BTreeMap::new(), announced: Announced::new() }
+    }
+
+    pub(super) fn distributed() -> Schedule {
+        Schedule { held: Some(Jobs::new()), assigned_at: 0, slots: BTreeMap::new(), announced: Announced::new() }
+    }
+
+    pub(super) fn announce(&mut self, configs: Announced) {
+        self.announced = configs;
+    }
+
+    pub(super) fn withdraw(&mut self, connector: &str) {
+        self.announced.remove(connector);
+    }
+
+    /// Returns the state that a job here has been told to have.
+    pub(super) fn target_state(&self, job: &Job) -> TargetState {
+        self.slots.get(job).map_or(TargetState::Paused, |slot| slot.target_state)
+    }
+
+    pub(super) fn held(&self) -> Jobs {
+        self.held.clone().unwrap_or_default()
+    }
+
+    /// The caller must have read the configs up to `revision`.
+    pub(super) fn assign(&mut self, jobs: Jobs, revision: Revision) {
+        self.held.get_or_insert_default().extend(jobs);
+        self.assigned_at = revision;
+    }
+
+    pub(super) fn revoke(&mut self, jobs: &Jobs) {
+        self.held.get_or_insert_default().retain(|job| !jobs.contains(job));
+    }
+
+    pub(super) fn revoke_all(&mut self) {
+        self.held = Some(Jobs::new());
+    }
+
+    pub(super) fn needs_rebalance(&self, configs: &ConfigState) -> bool {
+        configs.rebalance_revision > self.assigned_at
+    }
+
+    /// Returns whether the job runs here with the config of this revision, and is not told to stop.
+    pub(super) fn runs(&self, job: &Job, revision: Option<Revision>) -> bool {
+        self.slots.get(job).is_some_and(|slot| !slot.is_stopping && Some(slot.revision) == revision)
+    }
+
+    /// Returns whether the job is this worker's. One that has not started yet needs no restart.
+    pub(super) fn restart(&mut self, job: &Job) -> bool {
+        if let Some(slot) = self.slots.get_mut(job) {
+            slot.must_restart = true;
+        }
+        self.held.as_ref().is_none_or(|held| held.contains(job))
+    }
+
+    pub(super) fn stopping(&self) -> impl Iterator<Item = &Job> {
+        self.slots.iter().filter(|(_, slot)| slot.is_stopping).map(|(job, _)| job)
+    }
+
+    /// Returns whether the job was stopped for a restart that a user has asked for.
+    pub(super) fn stopped(&mut self, job: &Job) -> bool {
+        self.slots.remove(job).is_some_and(|slot| slot.must_restart)
+    }
+
+    pub(super) fn plan(&mut self, configs: &ConfigState) -> Vec<Step> {
+        let mut wanted = self.held.clone().unwrap_or_else(|| configs.jobs());
+        wanted.retain(|job| job.task.is_none() || configs.target_state(&job.connector) != TargetState::Stopped);
+        let mut steps = Vec::new();
+        for (job, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.is_stopping) {
+            let is_working = slot.target_state == TargetState::Started;
+            let target_state = if is_working { configs.target_state(&job.connector) } else { first_state(job, configs, &self.announced) };
+            if slot.must_restart || !wanted.contains(job) || configs.revision_of(job) != Some(slot.revision) {
+                slot.is_stopping = true;
+                steps.push(Step::Stop(job.clone()));
+            } else if std::mem::replace(&mut slot.target_state, target_state) != target_state {
+                steps.push(Step::SetTargetState(job.clone(), target_state));
+            }
+        }
+        for job in wanted {
+            let Some(revision) = configs.revision_of(&job).filter(|_| !self.slots.contains_key(&job)) else { continue };
+            // The tasks here all have one revision, because none starts beside an outdated one.
+            let mut tasks = self.slots.range(Job::all_of(&job.connector)).filter(|(job, _)| job.task.is_some());
+            if job.task.is_none() || (revision <= self.assigned_at && tasks.next().is_none_or(|(_, slot)| slot.revision == revision)) {
+                let slot =
+                    Slot { revision, target_state: first_state(&job, configs, &self.announced), is_stopping: false, must_restart: false };
+                self.slots.insert(job.clone(), slot);
+                steps.push(Step::Start(job));
+            }
+        }
+        steps
+    }
+}
+
+/// Returns the state for a job that is not at work yet.
+fn first_state(job: &Job, configs: &ConfigState, announced: &Announced) -> TargetState {
+    let is_replaced =
+        configs.connectors.get(&job.connector).filter(|_| job.task.is_some()).is_some_and(|stored| {
+            stored.has_outdated_tasks() || announced.get(&job.connector).is_some_and(|config| *config != stored.config)
+        });
+    if is_replaced { TargetState::Paused } else { configs.target_state(&job.connector) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_connect_core::storage::ConfigRecord;
+    use ottla_connect_core::storage::test_log::{TestLog, config, task_records};
+
+    #[test]
+    fn a_task_that_hangs_in_its_stop_delays_only_its_own_connector() {
+        let (mut log, mut schedule) = (TestLog::default(), Schedule::standalone());
+        log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
+        log.append(task_records("a", &[config(1), config(1)]));
+        assert_eq!(schedule.plan(&log.read()).len(), 3);
+        log.append(task_records("a", &[config(2)]));
+        assert_eq!(schedule.plan(&log.read()), [Step::Stop(Job::task("a", 0)), Step::Stop(Job::task("a", 1))]);
+        schedule.stopped(&Job::task("a", 0));
+        log.append([ConfigRecord::Connector("b".into(), Some(config(0)))]);
+        assert_eq!(schedule.plan(&log.read()), [Step::Start(Job::connector("b"))]);
+        schedule.stopped(&Job::task("a", 1));
+        assert_eq!(schedule.plan(&log.read()), [Step::Start(Job::task("a", 0))]);
+    }
+
+    #[test]
+    fn new_task_configs_wait_for_a_rebalance() {
+        let (mut log, mut schedule) = (TestLog::default(), Schedule::distributed());
+        log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
+        log.append(task_records("a", &[config(1)]));
+        schedule.assign([Job::task("a", 0)].into(), log.end());
+        assert_eq!(schedule.plan(&log.read()), [Step::Start(Job::task("a", 0))]);
+        log.append(task_records("a", &[config(2)]));
+        assert_eq!(schedule.plan(&log.read()), [Step::Stop(Job::task("a", 0))]);
+        schedule.stopped(&Job::task("a", 0));
+        assert!(schedule.plan(&log.read()).is_empty() && schedule.needs_rebalance(&log.read()));
+        schedule.assign(Jobs::new(), log.end());
+        assert_eq!(schedule.plan(&log.read()), [Step::Start(Job::task("a", 0))]);
+    }
+
+    #[test]
+    fn a_task_takes_up_no_work_with_a_config_that_was_replaced() {
+        let (mut log, mut schedule, task) = (TestLog::default(), Schedule::standalone(), Job::task("a", 0));
+        let mut state_after = |schedule: &mut Schedule, records: Vec<ConfigRecord>| {
+            log.append(records);
+            for step in schedule.plan(&log.read()) {
+                if let Step::Stop(job) = step {
+                    schedule.stopped(&job);
+                }
+            }
+            schedule.plan(&log.read());
+            schedule.target_state(&task)
+        };
+        let connector = |config| ConfigRecord::Connector("a".into(), Some(config));
+        let target = |state| vec![ConfigRecord::TargetState("a".into(), Some(state))];
+        let tasks = |config| task_records("a", &[config]);
+        let (paused, started) = (TargetState::Paused, TargetState::Started);
+
+        schedule.announce([("a".to_owned(), config(9))].into());
+        assert_eq!(state_after(&mut schedule, [vec![connector(config(0))], tasks(config(0))].concat()), paused);
+        schedule.withdraw("a");
+        assert_eq!(state_after(&mut schedule, vec![]), started);
+        assert_eq!(state_after(&mut schedule, vec![connector(config(1))]), started, "a task that works goes on");
+        state_after(&mut schedule, target(paused));
+        assert_eq!(state_after(&mut schedule, target(started)), paused);
+        assert_eq!(state_after(&mut schedule, vec![connector(config(0))]), started, "the user has gone back");
+        schedule.restart(&task);
+        assert_eq!(state_after(&mut schedule, vec![connector(config(2))]), paused);
+        assert_eq!(state_after(&mut schedule, tasks(config(2))), started);
+
+        let of_class = |class: &str| Properties::from([("connector.class".to_owned(), class.to_owned())]);
+        assert_eq!(state_after(&mut schedule, [vec![connector(of_class("new"))], tasks(of_class("old"))].concat()), paused);
+        assert_eq!(state_after(&mut schedule, tasks(of_class("new"))), started);
+    }
+}

@@ -1,0 +1,47 @@
+//! The secrets of Java's connectors, and what keeps them out of the log of the child.
+//!
+//! Invariant: a config is noted before the child can see it. It sees only the stored configs, and
+//! those that this worker sends.
+
+use std::collections::BTreeSet;
+
+use ottla_connect_api::{Properties, Result};
+use ottla_connect_core::config::{JavaSecrets, WorkerConfig, lacking_plugins};
+use ottla_connect_core::plugins::Plugins;
+
+use super::settings::ChildSettings;
+use super::workers::JavaWorkers;
+
+impl JavaWorkers {
+    pub(crate) async fn secrets<'a>(&self, plugins: &'a Plugins, config: &Properties) -> JavaSecrets<'a> {
+        JavaSecrets { plugins, passwords: self.passwords_in(plugins, config).await }
+    }
+
+    async fn passwords_in(&self, plugins: &Plugins, config: &Properties) -> Option<BTreeSet<String>> {
+        // Java's connector may have more keys than one of the same name here.
+        let mut all = self.passwords(config.get("connector.class")?).await?;
+        for (prefix, class) in lacking_plugins(plugins, config) {
+            all.extend(self.passwords(&class).await?.iter().map(|key| format!("{prefix}{key}")));
+        }
+        Some(all)
+    }
+
+    /// Notes a config that the child is about to get, or to give up.
+    pub(crate) async fn keep_out_of_log(&self, worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Result<()> {
+        if self.is_child() {
+            self.log_secrets.add(self.secrets(plugins, config).await.redactor(worker, config).await?);
+        }
+        Ok(())
+    }
+
+    /// Notes the child's own properties and all stored configs, with the present values of references.
+    pub(super) async fn note_stored(&self, worker: &WorkerConfig, plugins: &Plugins, child: &ChildSettings) -> Option<()> {
+        let by_name = JavaSecrets { plugins, passwords: Some(BTreeSet::new()) };
+        let mut stored = vec![by_name.redactor(worker, &child.properties).await.ok()?];
+        for connector in self.connectors().await.ok()?.into_values() {
+            stored.push(self.secrets(plugins, &connector.config).await.redactor(worker, &connector.config).await.ok()?);
+        }
+        self.log_secrets.set_stored(stored);
+        Some(())
+    }
+}

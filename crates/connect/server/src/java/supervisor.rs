@@ -1,0 +1,208 @@
+//! Runs Apache's worker while this worker leads its group, and starts it again when it ends.
+//!
+//! Only the leader runs one. Java's workers call each other, so several would each need a port that
+//! other machines reach, beside the one that the user has secured.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::retry::Backoff;
+use ottla_client::{Admin, ClientKind};
+use ottla_connect_api::Result;
+use ottla_connect_core::config::{WorkerConfig, client_config};
+use ottla_connect_core::plugins::Plugins;
+use ottla_connect_core::storage::{ConfigStore, LogClients, failure};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{error, info, warn};
+
+use super::port::{Port, Unavailable};
+use super::process::Process;
+use super::settings::{ChildSettings, JavaSettings};
+use super::workers::{JavaWorkers, Link};
+use crate::herder::Herder;
+
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// After a run of this length the pauses are short again.
+const STEADY_AFTER: Duration = Duration::from_secs(120);
+const START_POLL: Duration = Duration::from_millis(250);
+const POLL: Duration = Duration::from_secs(5);
+/// A reference may name a file that never answers.
+const SECRETS_LIMIT: Duration = Duration::from_secs(60);
+/// A child whose port is silent for this long is killed.
+const SILENCE_LIMIT: Duration = Duration::from_secs(300);
+
+/// Returns after `stop`, when the child has ended.
+pub(crate) async fn supervise(
+    java: Arc<JavaWorkers>,
+    worker: Arc<WorkerConfig>,
+    plugins: Arc<Plugins>,
+    herder: Arc<Herder>,
+    stop: oneshot::Receiver<()>,
+) {
+    let mut supervisor = Supervisor { java: &java, worker: &worker, plugins: &plugins, herder: &herder, process: None };
+    let working = async {
+        match &java.settings {
+            JavaSettings::Child(settings) => supervisor.run(settings).await,
+            JavaSettings::Existing { .. } => watch_existing(&java).await,
+        }
+    };
+    tokio::select! {
+        never = working => match never {},
+        _ = stop => {}
+    }
+    supervisor.stop("Java's worker stops with this one").await;
+}
+
+/// Tells a worker without jars that its group has had some, whose connectors it cannot even list.
+pub(crate) async fn warn_of_left_connectors(worker: &WorkerConfig) -> Option<()> {
+    let topic = format!("{}-java", worker.internal_topic("config").name);
+    let admin = Admin::connect(&client_config(ClientKind::Admin, &worker.client_properties(ClientKind::Admin)).ok()?).await.ok()?;
+    let topics = admin.list_topics().await;
+    admin.cluster().close();
+    if topics.ok()?.iter().any(|it| it.name == topic) {
+        warn!(
+            "this worker neither runs nor lists the connectors from jars in the topic {topic}; set java.kafka.libs, or delete that topic"
+        );
+    }
+    Some(())
+}
+
+/// Keeps the list of connectors recent for the time when the workers are away.
+async fn watch_existing(java: &JavaWorkers) -> Infallible {
+    let mut last = None;
+    loop {
+        let result = java.poll().await;
+        match &result {
+            _ if last.as_ref() == Some(&result) => {}
+            Ok(()) => info!("Java's workers answer"),
+            Err(reason) => warn!("{reason}"),
+        }
+        last = Some(result);
+        sleep(POLL).await;
+    }
+}
+
+struct Supervisor<'a> {
+    java: &'a JavaWorkers,
+    worker: &'a WorkerConfig,
+    plugins: &'a Plugins,
+    herder: &'a Herder,
+    process: Option<Process>,
+}
+
+impl Supervisor<'_> {
+    async fn run(&mut self, settings: &ChildSettings) -> Infallible {
+        let herder = self.herder;
+        herder.ready().await;
+        self.open_topics(settings).await;
+        loop {
+            // A worker that has lost its brokers keeps its child, which finds them again too.
+            tokio::select! {
+                biased;
+                () = herder.until_follower() => {}
+                never = self.keep_running(settings) => match never {},
+            }
+            self.stop("Java's worker runs beside the leader, which is another worker").await;
+            herder.until_leader().await;
+            self.java.set_link(Link::Starting(Unavailable::starting()));
+        }
+    }
+
+    async fn stop(&mut self, reason: &str) {
+        self.java.set_link(Link::Down(Unavailable(reason.to_owned())));
+        if let Some(process) = self.process.take() {
+            info!("stopping Java's worker");
+            process.stop().await;
+        }
+    }
+
+    /// Every worker reads the configs of Java's group, and so knows its connectors without a JVM.
+    async fn open_topics(&self, settings: &ChildSettings) {
+        for failures in 0.. {
+            match open_configs(self.worker, settings).await {
+                Ok(configs) => return self.java.set_configs(Ok(Arc::new(configs))),
+                Err(cause) => {
+                    let reason = Unavailable(format!("Java's connectors are unknown: {cause}"));
+                    warn!("{reason}; trying again");
+                    self.java.set_configs(Err(reason));
+                }
+            }
+            sleep(Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).pause(failures)).await;
+        }
+    }
+
+    async fn keep_running(&mut self, settings: &ChildSettings) -> Infallible {
+        let mut failures = 0_u32;
+        loop {
+            let began = Instant::now();
+            let (what, had_started) = self.run_once(settings).await;
+            failures = if had_started && began.elapsed() >= STEADY_AFTER { 0 } else { failures };
+            let pause = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).pause(failures);
+            failures = failures.saturating_add(1);
+            error!("Java's worker {what}; starting it again in {} ms", pause.as_millis());
+            let reason = Unavailable(format!("Java's worker {what}; it is being started again"));
+            self.java.count_failure();
+            self.java.set_link(if had_started { Link::Starting(reason) } else { Link::Down(reason) });
+            sleep(pause).await;
+        }
+    }
+
+    /// Returns a clause that says how the run has ended, and whether the worker had answered.
+    async fn run_once(&mut self, settings: &ChildSettings) -> (String, bool) {
+        let (java, worker, plugins) = (self.java, self.worker, self.plugins);
+        let note_secrets = || timeout(SECRETS_LIMIT, java.note_stored(worker, plugins, settings));
+        let _ = note_secrets().await;
+        let process = match Process::start(settings, &java.log_secrets) {
+            Ok(process) => self.process.insert(process),
+            Err(error) => return (format!("cannot start: {error:#}"), false),
+        };
+        info!("started Java's worker as process {}", process.id());
+        let (port, mut had_started) = (Arc::clone(&process.port), false);
+        let serving = async {
+            while port.has_started().await.is_err() {
+                sleep(START_POLL).await;
+            }
+            had_started = true;
+            java.set_link(Link::Up(Arc::clone(&port)));
+            info!("Java's worker is ready");
+            let mut answered = Instant::now();
+            while answered.elapsed() < SILENCE_LIMIT {
+                if answers(java, &port).await {
+                    let _ = note_secrets().await;
+                    answered = Instant::now();
+                }
+                sleep(POLL).await;
+            }
+        };
+        let what = tokio::select! {
+            what = process.ended() => what,
+            () = serving => format!("has not answered for {} seconds", SILENCE_LIMIT.as_secs()),
+        };
+        let cause = match self.process.take() {
+            Some(process) => process.kill().await,
+            None => None,
+        };
+        // A later error may be a connector's, with a secret that a status must not show.
+        match cause.filter(|_| !had_started) {
+            Some(cause) => (format!("{what} at its start: {cause}"), false),
+            None => (what, had_started),
+        }
+    }
+}
+
+async fn answers(java: &JavaWorkers, port: &Port) -> bool {
+    // The root answers even while the worker waits for its brokers.
+    java.poll().await.is_ok() || timeout(POLL, port.get("/")).await.is_ok_and(|root| root.is_ok())
+}
+
+/// Also creates the topic of statuses, with as many replicas as this worker's own.
+async fn open_configs(worker: &WorkerConfig, settings: &ChildSettings) -> Result<ConfigStore> {
+    let (admin, consumer) = (worker.client_properties(ClientKind::Admin), worker.client_properties(ClientKind::Consumer));
+    let connected = Admin::connect(&client_config(ClientKind::Admin, &admin)?).await;
+    settings.statuses.ensure(&connected.map_err(|error| failure("cannot reach the brokers", &error))?).await?;
+    let (notices, _) = mpsc::unbounded_channel();
+    ConfigStore::open(&settings.configs, &LogClients { admin, consumer, producer: None }, None, notices).await
+}

@@ -1,0 +1,327 @@
+//! What this worker knows about Java's workers, and its way to ask them.
+//!
+//! Invariant: a connector is absent only if its group's configs were read. Otherwise the answer is
+//! [`Unavailable`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use hyper::{Method, StatusCode};
+use ottla_connect_api::Properties;
+use ottla_connect_core::storage::{ConfigState, ConfigStore, properties};
+use ottla_connect_rest::bodies::TargetState;
+use ottla_connect_rest::encoded;
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::sync::Mutex;
+use serde_json::Value;
+use tokio::sync::{Mutex as TurnLock, OwnedMutexGuard, watch};
+use tokio::time::timeout;
+
+use super::log::LogSecrets;
+use super::port::{Port, Unavailable, is_addressable};
+use super::settings::{ChildSettings, JavaSettings};
+
+/// A read waits no longer, because it holds up the list of this worker's own connectors.
+const READ_LIMIT: Duration = Duration::from_secs(10);
+const CATCH_UP: Duration = Duration::from_secs(1);
+/// How long a change waits for a worker that is starting, or for the configs.
+const PATIENCE: Duration = Duration::from_secs(45);
+
+type Result<T, E = Unavailable> = std::result::Result<T, E>;
+type Connectors = BTreeMap<String, JavaConnector>;
+
+#[derive(Clone)]
+pub(super) enum Link {
+    /// It will probably answer soon.
+    Starting(Unavailable),
+    Up(Arc<Port>),
+    Down(Unavailable),
+}
+
+#[derive(Clone)]
+pub(crate) struct JavaConnector {
+    /// With its passwords.
+    pub(crate) config: Properties,
+    pub(crate) task_count: u32,
+    /// `source`, `sink` or `unknown`.
+    pub(crate) kind: &'static str,
+    /// Only the config topic tells it.
+    pub(crate) target_state: Option<TargetState>,
+}
+
+impl JavaConnector {
+    fn of_info(info: &Value) -> Option<JavaConnector> {
+        let task_count = info["tasks"].as_array().map_or(0, |tasks| u32::try_from(tasks.len()).unwrap_or(u32::MAX));
+        let kind = ["source", "sink"].into_iter().find(|kind| info["type"] == *kind).unwrap_or("unknown");
+        Some(JavaConnector { config: properties(&info["config"])?, task_count, kind, target_state: None })
+    }
+}
+
+/// What Java's workers have last said.
+#[derive(Default)]
+struct Memory {
+    connectors: Option<Connectors>,
+    plugins: Option<Value>,
+    /// The keys that each class declares as passwords.
+    passwords: BTreeMap<String, BTreeSet<String>>,
+    /// A read has timed out. Further ones fail at once, until a poll is answered.
+    is_silent: bool,
+    failures: u64,
+}
+
+pub(crate) struct JavaWorkers {
+    pub(super) settings: JavaSettings,
+    link: watch::Sender<Link>,
+    /// The config topic of a child's group. It is `None` before the first attempt to open it.
+    configs: watch::Sender<Option<Result<Arc<ConfigStore>>>>,
+    memory: Mutex<Memory>,
+    pub(super) log_secrets: Arc<LogSecrets>,
+    turns: Mutex<BTreeMap<String, Weak<TurnLock<()>>>>,
+}
+
+impl JavaWorkers {
+    pub(crate) fn new(settings: JavaSettings) -> JavaWorkers {
+        let link = match &settings {
+            JavaSettings::Child(_) => Link::Starting(Unavailable::starting()),
+            JavaSettings::Existing { port, .. } => Link::Up(Arc::clone(port)),
+        };
+        let (configs, memory, log_secrets, turns) = Default::default();
+        JavaWorkers { settings, link: watch::Sender::new(link), configs, memory, log_secrets, turns }
+    }
+
+    fn child(&self) -> Option<&ChildSettings> {
+        if let JavaSettings::Child(child) = &self.settings { Some(child) } else { None }
+    }
+
+    /// Returns whether the leader starts the worker. Its offsets are then this worker's.
+    pub(crate) fn is_child(&self) -> bool {
+        self.child().is_some()
+    }
+
+    pub(crate) fn group(&self) -> Option<&str> {
+        match &self.settings {
+            JavaSettings::Child(child) => child.properties.get("group.id").map(String::as_str),
+            JavaSettings::Existing { group, .. } => group.as_deref(),
+        }
+    }
+
+    /// Returns the topics that a child has for itself.
+    pub(crate) fn topics(&self) -> Vec<String> {
+        self.child().into_iter().flat_map(|child| [child.configs.name.clone(), child.statuses.name.clone()]).collect()
+    }
+
+    /// Returns the keys of the converters that Java's workers may have other defaults for.
+    pub(crate) fn uncertain_converters(&self) -> Vec<&'static str> {
+        let Some(child) = self.child() else { return vec!["key.converter", "value.converter"] };
+        let is_overridden = |converter: &&str| child.overridden.iter().any(|key| key.starts_with(converter));
+        ["key.converter", "value.converter", "header.converter"].into_iter().filter(is_overridden).collect()
+    }
+
+    /// Returns the names of a child's providers of secrets.
+    pub(crate) fn providers(&self) -> impl Iterator<Item = &str> {
+        self.child().and_then(|child| child.properties.get("config.providers")).into_iter().flat_map(|all| all.split(',')).map(str::trim)
+    }
+
+    /// Returns the id that the running child has in statuses.
+    pub(crate) fn child_id(&self) -> Option<String> {
+        Some(self.port().ok().filter(|_| self.is_child())?.urls.first()?.trim_start_matches("https://").to_owned())
+    }
+
+    pub(super) fn set_link(&self, link: Link) {
+        self.link.send_replace(link);
+        // The next run may have other jars.
+        let mut memory = self.memory.lock();
+        memory.passwords.clear();
+        memory.is_silent = false;
+    }
+
+    pub(super) fn set_configs(&self, configs: Result<Arc<ConfigStore>>) {
+        self.configs.send_replace(Some(configs));
+    }
+
+    pub(super) fn count_failure(&self) {
+        self.memory.lock().failures += 1;
+    }
+
+    /// Returns how often a child has ended by itself.
+    pub(crate) fn failures(&self) -> u64 {
+        self.memory.lock().failures
+    }
+
+    /// Waits until no other request to this worker changes the connector with this name.
+    pub(crate) async fn turn(&self, name: &str) -> OwnedMutexGuard<()> {
+        let turn = {
+            let mut turns = self.turns.lock();
+            turns.retain(|_, turn| turn.strong_count() > 0);
+            let turn = turns.get(name).and_then(Weak::upgrade).unwrap_or_default();
+            turns.insert(name.to_owned(), Arc::downgrade(&turn));
+            turn
+        };
+        turn.lock_owned().await
+    }
+
+    fn port(&self) -> Result<Arc<Port>> {
+        match &*self.link.borrow() {
+            Link::Up(port) => Ok(Arc::clone(port)),
+            Link::Starting(reason) | Link::Down(reason) => Err(reason.clone()),
+        }
+    }
+
+    /// Sends a request that a user waits for, and for that waits for a child that is starting.
+    pub(crate) async fn send(&self, method: &Method, target: &str, body: &Value) -> Result<(StatusCode, Value)> {
+        let _ = timeout(PATIENCE, self.link.subscribe().wait_for(|link| !matches!(link, Link::Starting(_)))).await;
+        self.port()?.send(method, target, body).await
+    }
+
+    /// Sends a read that has to be quick.
+    pub(crate) async fn read(&self, target: &str) -> Result<(StatusCode, Value)> {
+        self.quickly(self.port()?.send(&Method::GET, target, &Value::Null)).await
+    }
+
+    async fn quickly<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
+        let is_silent = self.memory.lock().is_silent;
+        if is_silent { Err(silent()) } else { self.within_limit(reading).await }
+    }
+
+    async fn within_limit<T>(&self, reading: impl Future<Output = Result<T>>) -> Result<T> {
+        let answer = timeout(READ_LIMIT, reading).await;
+        self.memory.lock().is_silent = answer.is_err();
+        answer.map_err(|_| silent())?
+    }
+
+    /// Asks for the connectors, also after a silence.
+    pub(super) async fn poll(&self) -> Result<()> {
+        let result = self.within_limit(self.ask_for_connectors()).await;
+        if result.is_err() {
+            self.memory.lock().passwords.clear();
+        }
+        if let (true, Ok(port)) = (result == Err(silent()), self.port()) {
+            port.prefer_next();
+        }
+        result
+    }
+
+    async fn ask_for_connectors(&self) -> Result<()> {
+        let port = self.port()?;
+        let mut connectors = listed_by(&port).await?;
+        // A worker that starts lists only what it has read so far.
+        let has_all = self.memory.lock().connectors.as_ref().is_some_and(|known| known.keys().all(|name| connectors.contains_key(name)));
+        if !has_all {
+            port.has_started().await?;
+            connectors = listed_by(&port).await?;
+        }
+        self.memory.lock().connectors = Some(connectors);
+        Ok(())
+    }
+
+    /// Notes what an answer says about a connector. `None` stands for one that does not exist.
+    pub(crate) fn remember(&self, name: &str, info: Option<&Value>) {
+        if let Some(known) = &mut self.memory.lock().connectors {
+            match info.and_then(JavaConnector::of_info) {
+                Some(connector) => known.insert(name.to_owned(), connector),
+                None => known.remove(name),
+            };
+        }
+    }
+
+    fn remembered(&self, name: &str) -> Option<JavaConnector> {
+        self.memory.lock().connectors.as_ref()?.get(name).cloned()
+    }
+
+    async fn store(&self) -> Result<Arc<ConfigStore>> {
+        let _ = timeout(PATIENCE, self.configs.subscribe().wait_for(Option::is_some)).await;
+        self.configs.borrow().clone().unwrap_or_else(|| Err(unread()))
+    }
+
+    fn of_stored(&self, configs: &ConfigState, name: &str) -> Option<JavaConnector> {
+        let (stored, target_state) = (configs.connectors.get(name)?, Some(configs.target_state(name)));
+        let kind = self.memory.lock().connectors.as_ref().and_then(|known| known.get(name)).map_or("unknown", |known| known.kind);
+        Some(JavaConnector { config: stored.config.clone(), task_count: stored.task_count(), kind, target_state })
+    }
+
+    /// Returns the connectors, or while they cannot be read, those that there were last.
+    pub(crate) async fn connectors(&self) -> Result<Connectors> {
+        if !self.is_child() {
+            let asked = self.quickly(self.ask_for_connectors()).await;
+            return self.memory.lock().connectors.clone().ok_or_else(|| asked.err().unwrap_or_else(silent));
+        }
+        let store = self.store().await?;
+        let _ = timeout(CATCH_UP, store.refresh()).await;
+        let configs = store.snapshot();
+        Ok(configs.connectors.keys().filter_map(|name| Some((name.clone(), self.of_stored(&configs, name)?))).collect())
+    }
+
+    /// Returns a connector as it was last seen, without asking anybody.
+    pub(crate) fn known(&self, name: &str) -> Option<JavaConnector> {
+        if !self.is_child() {
+            return self.remembered(name);
+        }
+        let store = self.configs.borrow().clone()?.ok()?;
+        self.of_stored(&store.snapshot(), name)
+    }
+
+    /// Returns a connector as it is now.
+    pub(crate) async fn find(&self, name: &str) -> Result<Option<JavaConnector>> {
+        if self.is_child() {
+            let refreshed = timeout(PATIENCE, self.store().await?.refresh()).await.map_err(|_| unread())?;
+            refreshed.map_err(|cause| Unavailable(format!("Java's connectors are unknown: {cause}")))?;
+            return Ok(self.known(name));
+        }
+        if !is_addressable(name) {
+            return self.poll().await.map(|()| self.remembered(name));
+        }
+        let info = timeout(READ_LIMIT, self.port()?.info(name)).await.map_err(|_| silent())??;
+        self.remember(name, info.as_ref());
+        Ok(info.as_ref().and_then(JavaConnector::of_info))
+    }
+
+    /// Returns all plugins, or while they cannot be read, those that there were last.
+    pub(crate) async fn plugins(&self) -> Result<Value> {
+        const TARGET: &str = "/connector-plugins?connectorsOnly=false";
+        let last = self.memory.lock().plugins.clone();
+        let answer = if last.is_some() { self.read(TARGET).await } else { self.send(&Method::GET, TARGET, &Value::Null).await };
+        match answer {
+            Ok((StatusCode::OK, plugins)) => Ok(self.memory.lock().plugins.insert(plugins).clone()),
+            Ok((status, _)) => last.ok_or_else(|| Unavailable(format!("Java's worker answers with HTTP {status} when asked for plugins"))),
+            Err(reason) => last.ok_or(reason),
+        }
+    }
+
+    /// Returns whether Java's workers have a plugin.
+    pub(crate) async fn has_plugin(&self, class: &str) -> Result<bool> {
+        let (status, _) = self.send(&Method::GET, &path_of_plugin(class), &Value::Null).await?;
+        // A plugin that fails to describe itself exists all the same.
+        Ok(!status.is_client_error())
+    }
+
+    /// Returns the keys that a plugin declares as passwords, or `None` if Java does not tell.
+    pub(super) async fn passwords(&self, class: &str) -> Option<BTreeSet<String>> {
+        if let Some(known) = self.memory.lock().passwords.get(class) {
+            return Some(known.clone());
+        }
+        let (StatusCode::OK, Value::Array(keys)) = self.read(&path_of_plugin(class)).await.ok()? else { return None };
+        let passwords = keys.iter().filter(|key| key["type"] == "PASSWORD").filter_map(|key| key["name"].as_str());
+        let passwords: BTreeSet<String> = passwords.map(str::to_owned).collect_set();
+        self.memory.lock().passwords.insert(class.to_owned(), passwords.clone());
+        Some(passwords)
+    }
+}
+
+async fn listed_by(port: &Port) -> Result<Connectors> {
+    let all = port.get("/connectors?expand=info").await?;
+    let all = all.as_object().ok_or_else(|| Unavailable("Java's worker has no list of connectors; check java.url".to_owned()))?;
+    Ok(all.iter().filter_map(|(name, it)| Some((name.clone(), JavaConnector::of_info(&it["info"])?))).collect())
+}
+
+fn path_of_plugin(class: &str) -> String {
+    format!("/connector-plugins/{}/config", encoded(class.trim()))
+}
+
+fn silent() -> Unavailable {
+    Unavailable(format!("Java's worker has not answered within {} seconds", READ_LIMIT.as_secs()))
+}
+
+fn unread() -> Unavailable {
+    Unavailable("Java's connectors are unknown, because their config topic cannot be read; check the brokers".to_owned())
+}

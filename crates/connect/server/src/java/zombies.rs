@@ -1,0 +1,65 @@
+//! Makes sure that the tasks of a connector that moves to the other group can do no more.
+//!
+//! Neither group does that by itself: the ids of a source's transactions begin with its group, and
+//! a sink's new tasks would share the partitions with its old ones.
+
+use std::time::Duration;
+
+use ottla_client::{Admin, ClientKind, ErrorCode};
+use ottla_connect_api::{ConnectError, Properties, Result};
+use ottla_connect_core::config::{Clients, Resolved, WorkerConfig, client_config};
+use ottla_connect_core::plugins::{PluginType, Plugins};
+use ottla_connect_core::storage::failure;
+use tokio::time::sleep;
+
+const PAUSE: Duration = Duration::from_millis(200);
+/// The largest `tasks.max` that a worker accepts.
+const MAX_TASKS: u32 = 10_000;
+
+/// The connector has been stopped in `group`, and had `task_count` tasks before. Callers limit the time.
+pub(crate) async fn exclude_old_tasks(
+    worker: &WorkerConfig,
+    plugins: &Plugins,
+    config: &Properties,
+    group: &str,
+    task_count: u32,
+) -> Result<()> {
+    let (resolved, kind) = (Resolved::new(worker, config).await?.hiding_passwords(plugins), plugins.connector_type(config));
+    let (name, clients) = (config.get("name").map_or("", String::as_str), resolved.clients(worker));
+    let excluding = async {
+        if kind != Some(PluginType::Source) {
+            until_group_is_empty(clients, name).await?;
+        }
+        if kind != Some(PluginType::Sink) && worker.exactly_once() {
+            // A connector that was stopped before has no tasks to count.
+            let most = config.get("tasks.max").and_then(|count| count.trim().parse::<u32>().ok()).unwrap_or(1).min(MAX_TASKS);
+            let ids: Vec<String> = (0..task_count.max(most)).map(|task| format!("{group}-{name}-{task}")).collect();
+            fence(clients, name, &ids).await?;
+        }
+        Ok(())
+    };
+    excluding.await.map_err(|error: ConnectError| resolved.redactor.redact_error(&error))
+}
+
+fn client_id(name: &str) -> String {
+    format!("connector-worker-adminclient-{name}")
+}
+
+async fn until_group_is_empty(clients: Clients<'_>, name: &str) -> Result<()> {
+    let group = clients.group();
+    let failed = |error| failure(format_args!("cannot describe the group {group}"), &error);
+    let admin = Admin::connect(&clients.config(ClientKind::Admin, &client_id(name))?).await.map_err(failed)?;
+    loop {
+        match admin.describe_consumer_groups(std::slice::from_ref(&group)).await.remove(&group) {
+            Some(Ok(described)) if !described.members.is_empty() => sleep(PAUSE).await,
+            Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(failed(error)),
+            _ => return Ok(()),
+        }
+    }
+}
+
+async fn fence(clients: Clients<'_>, name: &str, ids: &[String]) -> Result<()> {
+    let failed = |error| failure(format_args!("cannot fence the earlier tasks of {name}"), &error);
+    let admin = Admin::connect(&client_config(ClientKind::Admin, &clients.of_offsets(&client_id(name))?.admin)?).await.map_err(failed)?;
+    admin.fence_producers(ids).await.into_values().try_for_each(|result| result.map(drop)).map_err(failed)
+}

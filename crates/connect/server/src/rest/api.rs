@@ -1,0 +1,238 @@
+//! Runs a request: finds its route, and forwards it if the herder says so.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::header::{HeaderValue, LOCATION};
+use hyper::{Method, Request, Response, StatusCode, Uri};
+use ottla_connect_core::config::WorkerConfig;
+use ottla_connect_core::plugins::Plugins;
+use ottla_service::endpoint::{Failure, Observed, Pending};
+use ottla_service::exposition::Format;
+use ottla_service::http_server::Api;
+use ottla_service::routes::{Miss, Rules, list_methods};
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tracing::{debug, info, warn};
+
+use super::call::{Call, decoded_segments};
+use super::connectors::{self, Connectors};
+use super::error::{Refusal, Result, ok, with_error, with_json};
+use super::forward::Peers;
+use super::java::{self, Both};
+use super::routes::{self, Route};
+use super::{flow_watch, loggers, metrics, plugins, progress};
+use crate::herder::{Health, Herder};
+use crate::java::JavaWorkers;
+
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// What the REST API is the face of.
+pub(crate) struct Backend {
+    pub(crate) herder: Arc<Herder>,
+    pub(crate) config: Arc<WorkerConfig>,
+    pub(crate) plugins: Arc<Plugins>,
+    /// The workers for the connectors of jars.
+    pub(crate) java: Option<Arc<JavaWorkers>>,
+    /// What statuses call this worker.
+    pub(crate) worker_id: String,
+    pub(crate) kafka_version: &'static str,
+    /// `None` until a broker has answered.
+    pub(crate) cluster_id: watch::Receiver<Option<String>>,
+}
+
+/// The routes that a port has.
+#[derive(Clone)]
+pub(crate) enum Scope {
+    All(Arc<Backend>),
+    WithoutAdmin(Arc<Backend>),
+    Admin(Arc<Backend>),
+    /// Only the requests between workers, below `/SOURCE/TARGET`, as MirrorMaker needs them.
+    Flows(Arc<BTreeMap<(String, String), Arc<Herder>>>),
+}
+
+pub(super) struct Rest {
+    pub(super) scope: Scope,
+    pub(super) peers: Peers,
+    /// The scheme of the URLs in responses.
+    pub(super) scheme: &'static str,
+}
+
+impl Rest {
+    fn backend(&self) -> Option<&Backend> {
+        match &self.scope {
+            Scope::All(backend) | Scope::WithoutAdmin(backend) | Scope::Admin(backend) => Some(backend),
+            Scope::Flows(_) => None,
+        }
+    }
+
+    fn healths(&self) -> Vec<Health> {
+        match &self.scope {
+            Scope::Flows(herders) => herders.values().map(|herder| herder.health()).collect(),
+            _ => self.backend().iter().map(|backend| backend.herder.health()).collect(),
+        }
+    }
+
+    async fn respond(&self, request: &Request<Bytes>) -> Result<Response<Bytes>> {
+        let call = Call::new(request)?;
+        let late = |_| {
+            let state = self.unready().map(|state| format!(" {state}")).unwrap_or_default();
+            Refusal::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("Request timed out.{state}"))
+        };
+        let mut response = match timeout(REQUEST_TIMEOUT, self.route(&call)).await.map_err(late)? {
+            Err(Refusal::Forward(url)) => self.peers.forward(&url, &call).await?,
+            response => response?,
+        };
+        // The client may not be able to reach the worker that has made the response.
+        let location = response.headers_mut().remove(LOCATION).and_then(|location| Uri::try_from(location.as_bytes()).ok());
+        let base = call.header("host").map(|host| format!("{}://{host}", self.scheme)).unwrap_or_default();
+        let location = location.and_then(|location| HeaderValue::try_from(base + location.path()).ok());
+        response.headers_mut().extend(location.map(|location| (LOCATION, location)));
+        Ok(response)
+    }
+
+    async fn route(&self, call: &Call<'_>) -> Result<Response<Bytes>> {
+        let (method, path) = (call.request.method(), call.path.iter().map(String::as_str).collect::<Vec<_>>());
+        let is_admin = path.first() == Some(&"admin");
+        let backend = match (&self.scope, &path[..]) {
+            (Scope::All(backend), _) => backend,
+            (Scope::WithoutAdmin(backend), _) if !is_admin => backend,
+            (Scope::Admin(backend), _) if is_admin => backend,
+            (Scope::Flows(herders), [source, target, below @ ..]) => {
+                let herder = herders.get(&((*source).to_owned(), (*target).to_owned()));
+                let herder = herder.ok_or_else(|| Refusal::not_found(format!("No replication flow exists for {source}->{target}")))?;
+                let Ok(Route::Internal(kind)) = routes::find(method, below).map(|route| route.handler) else {
+                    return Err(Refusal::plain(StatusCode::NOT_FOUND));
+                };
+                return connectors::internal(herder, call, kind, below[1]).await;
+            }
+            _ => return Err(Refusal::plain(StatusCode::NOT_FOUND)),
+        };
+        let route = match routes::find(method, &path) {
+            Ok(route) => route,
+            Err(Miss::Path) => return Err(Refusal::plain(StatusCode::NOT_FOUND)),
+            Err(Miss::Method(methods)) => {
+                return Ok(list_methods(method, &methods, || with_error(StatusCode::METHOD_NOT_ALLOWED, "HTTP 405 Method Not Allowed")));
+            }
+        };
+        let (herder, plugins) = (&*backend.herder, &*backend.plugins);
+        if let Some(java) = &backend.java {
+            let (worker, worker_id, cluster_id) = (&*backend.config, &*backend.worker_id, backend.cluster_id.borrow().clone());
+            let both = Both { herder, java, worker, worker_id, cluster_id, plugins, peers: &self.peers, call };
+            if let Some(response) = Box::pin(both.answer(route.handler)).await? {
+                return Ok(response);
+            }
+        }
+        let connectors = Connectors { herder, worker: &backend.config, plugins, call };
+        match route.handler {
+            Route::Root => Ok(root(backend).await),
+            Route::Health => Ok(health(herder.health())),
+            Route::Progress => progress::of_cluster(herder, &backend.worker_id, &self.peers, call).await,
+            Route::List => connectors.list().await,
+            Route::Create => connectors.create().await,
+            Route::Connector(route) => connectors.one(route).await,
+            Route::Internal(kind) => connectors::internal(herder, call, kind, path[1]).await,
+            Route::Plugins => plugins::list(plugins, call),
+            Route::PluginConfig => plugins::describe(plugins, call),
+            Route::Validate => plugins::validate(&backend.config, plugins, herder, call).await,
+            Route::Loggers => Ok(loggers::list()),
+            Route::Logger => loggers::get(call),
+            Route::SetLevel => loggers::put(herder, call).await,
+        }
+    }
+}
+
+async fn root(backend: &Backend) -> Response<Bytes> {
+    let cluster_id = backend.cluster_id.clone().wait_for(Option::is_some).await.ok().and_then(|id| id.clone());
+    let commit = concat!("ottla-", env!("CARGO_PKG_VERSION"));
+    ok(&json!({"version": backend.kafka_version, "commit": commit, "kafka_cluster_id": cluster_id}))
+}
+
+fn health(health: Health) -> Response<Bytes> {
+    let (code, status) = match health {
+        Health::Healthy => (StatusCode::OK, "healthy"),
+        Health::Starting(_) => (StatusCode::SERVICE_UNAVAILABLE, "starting"),
+        Health::Unhealthy(_) => (StatusCode::INTERNAL_SERVER_ERROR, "unhealthy"),
+    };
+    let message = trouble(health).unwrap_or_else(|| "Worker has completed startup and is ready to handle requests.".to_owned());
+    with_json(code, &json!({"status": status, "message": message}))
+}
+
+fn trouble(health: Health) -> Option<String> {
+    match health {
+        Health::Healthy => None,
+        Health::Starting(detail) => Some(format!("Worker is still starting up: {detail}")),
+        Health::Unhealthy(detail) => {
+            Some(format!("Worker was unable to handle this request and may be unable to handle other requests: {detail}"))
+        }
+    }
+}
+
+impl Api for Rest {
+    fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
+        Box::pin(async move {
+            let response = match self.respond(&request).await {
+                Ok(response) => response,
+                Err(Refusal::Status(status, message)) => with_error(status, &message),
+                Err(Refusal::Forward(url)) => with_error(StatusCode::CONFLICT, &format!("The worker at {url} has to handle this")),
+            };
+            debug!("{} {}: {}", request.method(), request.uri(), response.status().as_u16());
+            response
+        })
+    }
+
+    fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes> {
+        with_error(status, message)
+    }
+
+    fn rules(&self, method: &Method, path: &str) -> Option<Rules> {
+        // A request is routed by its decoded path, so its rules must be found by that too.
+        let path = decoded_segments(path).ok()?;
+        let path: Vec<&str> = path.iter().map(String::as_str).collect();
+        if self.backend().is_some() {
+            return routes::find(method, &path).ok().map(|route| route.rules);
+        }
+        // The flows have only requests between workers, and the usual probes.
+        routes::find(method, path.get(2..)?).ok().filter(|route| matches!(route.handler, Route::Internal(_))).map(|route| route.rules)
+    }
+}
+
+impl Observed for Rest {
+    fn metrics(&self, format: Format) -> Pending<'_, String> {
+        if let Scope::Flows(herders) = &self.scope {
+            return Box::pin(std::future::ready(flow_watch::text(herders, format)));
+        }
+        let text = self.backend().map(|backend| metrics::text(&backend.herder, &backend.worker_id, format));
+        Box::pin(async move {
+            match self.backend() {
+                Some(Backend { herder, java: Some(java), .. }) => java::metrics(herder, java, format).await + &text.unwrap_or_default(),
+                _ => text.unwrap_or_default(),
+            }
+        })
+    }
+
+    // A worker that has lost its brokers finds them again without a restart.
+    fn unhealthy(&self) -> Option<&'static str> {
+        None
+    }
+
+    fn not_serving(&self) -> Option<&'static str> {
+        self.healths().iter().any(|health| matches!(health, Health::Starting(_))).then_some("the worker is starting")
+    }
+
+    fn unready(&self) -> Option<String> {
+        if let Scope::Flows(herders) = &self.scope { flow_watch::unready(herders) } else { self.healths().into_iter().find_map(trouble) }
+    }
+
+    fn report(&self, failure: Failure) {
+        match failure {
+            Failure::Accept(error) => warn!("cannot accept a connection: {error}"),
+            Failure::Handshake(address, error) => info!("the TLS handshake with {address} has failed: {error}"),
+            Failure::Connection(address, error) => debug!("the connection from {address} has ended: {error}"),
+            Failure::TooLong(address) | Failure::Silent(address) => debug!("closed the stalled connection from {address}"),
+        }
+    }
+}

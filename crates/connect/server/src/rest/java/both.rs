@@ -1,0 +1,74 @@
+//! A request to a worker that has Java's workers beside it, and the steps that its handlers share.
+
+use bytes::Bytes;
+use hyper::{Response, StatusCode};
+use ottla_connect_core::config::WorkerConfig;
+use ottla_connect_core::plugins::Plugins;
+use ottla_connect_rest::encoded;
+use serde_json::Value;
+
+use crate::herder::{ConnectorInfo, Herder, HerderError};
+use crate::java::{JavaWorkers, Unavailable};
+use crate::rest::call::Call;
+use crate::rest::connectors::Connectors;
+use crate::rest::error::{Refusal, Result, empty, with_json};
+use crate::rest::forward::Peers;
+
+pub(in crate::rest) struct Both<'a> {
+    pub(in crate::rest) herder: &'a Herder,
+    pub(in crate::rest) java: &'a JavaWorkers,
+    pub(in crate::rest) worker: &'a WorkerConfig,
+    pub(in crate::rest) worker_id: &'a str,
+    pub(in crate::rest) cluster_id: Option<String>,
+    pub(in crate::rest) plugins: &'a Plugins,
+    pub(in crate::rest) peers: &'a Peers,
+    pub(in crate::rest) call: &'a Call<'a>,
+}
+
+impl From<Unavailable> for Refusal {
+    fn from(reason: Unavailable) -> Refusal {
+        Refusal::Status(StatusCode::SERVICE_UNAVAILABLE, reason.0)
+    }
+}
+
+impl Both<'_> {
+    /// Returns the handler for this worker's own connectors.
+    pub(super) fn native(&self) -> Connectors<'_> {
+        Connectors { herder: self.herder, worker: self.worker, plugins: self.plugins, call: self.call }
+    }
+
+    pub(super) async fn native_connector(&self, name: &str) -> Result<Option<ConnectorInfo>> {
+        match self.herder.connector_info(name).await {
+            Err(HerderError::NotFound(_)) => Ok(None),
+            found => Ok(Some(found?)),
+        }
+    }
+
+    /// Returns the URL of the leader, if Java's worker is the child of that other worker.
+    pub(super) fn host(&self) -> Option<String> {
+        self.herder.other_leader().filter(|_| self.java.is_child())
+    }
+
+    /// Has the request forwarded unless this worker can reach Java's.
+    pub(super) fn require_host(&self) -> Result<()> {
+        self.host().map_or(Ok(()), |url| Err(Refusal::Forward(url)))
+    }
+
+    /// Returns the request's path for Java. It is encoded again, because Jetty would read a `;` as the
+    /// end of a name.
+    pub(super) fn path(&self) -> String {
+        self.call.path.iter().map(|segment| format!("/{}", encoded(segment))).collect()
+    }
+}
+
+pub(super) fn path_of(name: &str, below: &str) -> String {
+    format!("/connectors/{}{below}", encoded(name))
+}
+
+pub(super) fn json_of(response: &Response<Bytes>) -> Value {
+    serde_json::from_slice(response.body()).unwrap_or_default()
+}
+
+pub(super) fn response(status: StatusCode, body: &Value) -> Response<Bytes> {
+    if body.is_null() { empty(status) } else { with_json(status, body) }
+}

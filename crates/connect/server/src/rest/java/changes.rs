@@ -1,0 +1,257 @@
+//! The requests that create, validate and change connectors of both groups.
+//!
+//! A new connector runs here unless it needs a jar. One that exists stays where it is.
+
+use bytes::Bytes;
+use hyper::header::{HeaderValue, LOCATION};
+use hyper::{Method, Response, StatusCode};
+use ottla_connect_api::Properties;
+use ottla_connect_core::config::{asks_for_java, lacking_plugins, lacks_other_class, old_names, providers_in};
+use ottla_connect_rest::bodies::{self, NewConnector};
+use ottla_connect_rest::encoded;
+use ottla_connect_rest::secrets::HIDDEN;
+use ottla_connect_worker::OffsetChanges;
+use ottla_resource_limits::polled_aside;
+use ottla_wire::common::inert::shell_word;
+use serde_json::{Value, json};
+
+use super::both::{Both, path_of, response};
+use crate::java::{JavaConnector, is_addressable};
+use crate::rest::error::{Refusal, Result};
+use crate::rest::routes::ConnectorRoute;
+
+impl Both<'_> {
+    /// Returns whether a config has to run in Java. A class that neither side has is left to this
+    /// worker's validation, which suggests a similar one.
+    async fn needs_java(&self, config: &Properties) -> Result<bool> {
+        let Some(connector) = config.get("connector.class").filter(|class| !class.trim().is_empty()) else { return Ok(false) };
+        let mut is_needed = asks_for_java(config) || self.has_javas_provider(config);
+        let lacking = lacking_plugins(self.plugins, config);
+        let may_need =
+            is_needed || !lacking.is_empty() || polled_aside(async { lacks_other_class(self.worker, self.plugins, config) }).await;
+        if !may_need {
+            return Ok(false);
+        }
+        self.require_host()?;
+        for (_, class) in &lacking {
+            is_needed = is_needed || self.java.has_plugin(class).await?;
+        }
+        match (self.java.has_plugin(connector).await?, is_needed) {
+            (false, true) => Err(Refusal::bad_request(format!(
+                "This config needs Java's worker, which lacks the class {connector}. A connector runs there as a whole, so add its jar \
+                 to plugin.path."
+            ))),
+            (false, false) if self.plugins.is_unlike_any_connector(connector) => Err(Refusal::bad_request(format!(
+                "Neither ottla nor Java's worker has the class {connector}. Put its jars into a folder below plugin.path, and restart."
+            ))),
+            (has_connector, _) => Ok(has_connector && (is_needed || lacking.is_empty())),
+        }
+    }
+
+    /// Returns a refusal for each old name that ottla obeys and Java ignores, because it may be that
+    /// of a filter. Those in `stored` have been ignored before.
+    pub(super) async fn ignored_in_java(&self, config: &Properties, stored: &Properties) -> Result<Vec<String>> {
+        let (mut names, class) = (old_names(self.plugins, config), config.get("connector.class").map_or("", |class| class.trim()));
+        names.retain(|_, old| !stored.contains_key(old));
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.keep_out_of_log(config).await?;
+        let path = format!("/connector-plugins/{}/config/validate", encoded(class));
+        let (status, mut infos) = self.java.send(&Method::PUT, &path, &json!(config)).await?;
+        if !status.is_success() {
+            self.screen(config, &mut infos).await?;
+            return Ok(vec![format!("Java's worker cannot validate it: {}", infos["message"].as_str().unwrap_or_default())]);
+        }
+        let has = |key: &str| infos["configs"].as_array().into_iter().flatten().any(|it| it["definition"]["name"] == key);
+        let ignored = names.iter().filter(|(new, old)| has(new) && !has(old));
+        Ok(ignored.map(|(new, old)| format!("Java's worker ignores {old}, which ottla obeys; use {new}, or remove it.")).collect())
+    }
+
+    async fn refuse_ignored(&self, config: &Properties, stored: &Properties) -> Result<()> {
+        let refusals = self.ignored_in_java(config, stored).await?;
+        if refusals.is_empty() { Ok(()) } else { Err(Refusal::bad_request(refusals.join(" "))) }
+    }
+
+    /// Returns whether a config refers to a provider of secrets that only the child has.
+    pub(super) fn has_javas_provider(&self, config: &Properties) -> bool {
+        let own = self.worker.values().list("config.providers");
+        providers_in(config).into_iter().any(|name| self.java.providers().any(|it| it == name) && !own.iter().any(|it| it == name))
+    }
+
+    pub(super) async fn create(&self) -> Result<Response<Bytes>> {
+        let new = NewConnector::of_request(self.call.body()?, &[]).map_err(Refusal::bad_request)?;
+        let _turn = self.java.turn(&new.name).await;
+        self.herder.require_leader().await?;
+        if self.native_connector(&new.name).await?.is_some() || self.java.find(&new.name).await?.is_some() {
+            return Err(Refusal::Status(StatusCode::CONFLICT, format!("Connector {} already exists", new.name)));
+        }
+        match self.create_in_java_if_needed(&new).await? {
+            Some(created) => Ok(created),
+            None => self.native().create().await,
+        }
+    }
+
+    /// The name is free in both groups.
+    async fn create_in_java_if_needed(&self, new: &NewConnector) -> Result<Option<Response<Bytes>>> {
+        let is_for_java = self.needs_java(&new.config).await?;
+        self.check_name(&new.name, is_for_java).await?;
+        if !is_for_java {
+            return Ok(None);
+        }
+        refuse_hidden(&new.config)?;
+        self.refuse_ignored(&new.config, &Properties::new()).await?;
+        let mut created = self.store(&new.name, &new.config, Method::POST, "/connectors", &new.to_json()).await?;
+        let location = HeaderValue::try_from(path_of(&new.name, "")).ok().filter(|_| created.status().is_success());
+        created.headers_mut().extend(location.map(|location| (LOCATION, location)));
+        Ok(Some(created))
+    }
+
+    pub(super) async fn check_name(&self, name: &str, is_for_java: bool) -> Result<()> {
+        if is_for_java && !is_addressable(name) {
+            return Err(Refusal::bad_request(format!("Java's REST API cannot address the name {name:?}; choose one without /, \\ and %")));
+        }
+        if !self.java.is_child() || !self.worker.exactly_once() {
+            return Ok(());
+        }
+        // The ids of transactions are GROUP-NAME-TASK, and Java's group is GROUP-java.
+        let rival = match (is_for_java, name.strip_prefix("java-")) {
+            (true, _) => self.native_connector(&format!("java-{name}")).await?.map(|rival| rival.name),
+            (false, Some(rest)) => self.java.find(rest).await?.map(|_| rest.to_owned()),
+            (false, None) => None,
+        };
+        let refusal = |rival| Refusal::bad_request(format!("{name} would have the transactional ids of {rival}; choose another name"));
+        rival.map_or(Ok(()), |rival| Err(refusal(rival)))
+    }
+
+    async fn store(&self, name: &str, config: &Properties, method: Method, path: &str, body: &Value) -> Result<Response<Bytes>> {
+        self.keep_out_of_log(config).await?;
+        let (status, mut answer) = self.java.send(&method, path, body).await?;
+        if status.is_success() {
+            self.java.remember(name, Some(&answer));
+        }
+        self.screen(config, &mut answer).await?;
+        Ok(response(status, &answer))
+    }
+
+    pub(super) async fn change(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {
+        let name = self.call.path[1].as_str();
+        let _turn = self.java.turn(name).await;
+        // Another worker would start a connector's tasks in the middle of a move.
+        if matches!(route, ConnectorRoute::PutConfig | ConnectorRoute::Resume | ConnectorRoute::Pause) {
+            self.herder.require_leader().await?;
+        }
+        if let Some(native) = self.native_connector(name).await? {
+            if let Some(config) = self.edited(route, &native.config)?
+                && self.needs_java(&config).await?
+            {
+                let command = format!("ottla connect move {} --java", shell_word(name));
+                return Err(Refusal::bad_request(format!(
+                    "This config needs Java's worker, but {name} runs natively. First run: {command}"
+                )));
+            }
+            return self.native().one(route).await;
+        }
+        if let Some(connector) = self.java.find(name).await? {
+            // A move holds the connector's turn in the leader.
+            self.herder.require_leader().await?;
+            return self.change_in_java(route, name, &connector).await;
+        }
+        if route == ConnectorRoute::PutConfig
+            && let Some(config) = self.edited(route, &Properties::new())?
+            && let Some(created) =
+                self.create_in_java_if_needed(&NewConnector { name: name.to_owned(), config, initial_state: None }).await?
+        {
+            return Ok(created);
+        }
+        self.native().one(route).await
+    }
+
+    /// Returns the config that the request asks for, if it is one that sets a config.
+    fn edited(&self, route: ConnectorRoute, before: &Properties) -> Result<Option<Properties>> {
+        let config = match route {
+            ConnectorRoute::PutConfig => bodies::config(self.call.body()?),
+            ConnectorRoute::PatchConfig => bodies::patch(self.call.body()?).map(|patch| {
+                let mut config = before.clone();
+                config.retain(|key, _| !patch.contains_key(key));
+                config.extend(patch.into_iter().filter_map(|(key, value)| Some((key, value?))));
+                config
+            }),
+            _ => return Ok(None),
+        };
+        config.and_then(|config| bodies::named(&self.call.path[1], config)).map(Some).map_err(Refusal::bad_request)
+    }
+
+    async fn change_in_java(&self, route: ConnectorRoute, name: &str, connector: &JavaConnector) -> Result<Response<Bytes>> {
+        self.keep_out_of_log(&connector.config).await?;
+        let (mut target, mut body) = (self.path(), Value::Null);
+        match route {
+            ConnectorRoute::PutConfig | ConnectorRoute::PatchConfig => return self.reconfigure(route, name, &connector.config).await,
+            ConnectorRoute::ClearLedger | ConnectorRoute::RequestSnapshots => {
+                return Err(Refusal::bad_request(format!(
+                    "{name} runs in Java, which keeps no ledger and takes no requests for snapshots"
+                )));
+            }
+            // This port refuses for all connectors what Java would take for more than was meant.
+            ConnectorRoute::ResetOffsets if !bodies::is_blank(self.call.request.body()) => return self.native().one(route).await,
+            ConnectorRoute::AlterOffsets => body = offsets_body(bodies::offsets(self.call.body()?).map_err(Refusal::bad_request)?),
+            ConnectorRoute::Restart => {
+                let (include_tasks, only_failed) = (self.call.flag("includeTasks")?, self.call.flag("onlyFailed")?);
+                target += &format!("?includeTasks={}&onlyFailed={}", include_tasks == Some(true), only_failed == Some(true));
+            }
+            _ => {}
+        }
+        let (status, mut answer) = self.java.send(self.call.request.method(), &target, &body).await?;
+        if route == ConnectorRoute::Delete && status.is_success() {
+            self.java.remember(name, None);
+        }
+        self.screen(&connector.config, &mut answer).await?;
+        Ok(response(status, &answer))
+    }
+
+    async fn reconfigure(&self, route: ConnectorRoute, name: &str, stored: &Properties) -> Result<Response<Bytes>> {
+        // This waits for a worker that is starting, which then tells its passwords.
+        self.java.send(&Method::GET, "/", &Value::Null).await?;
+        let secrets = self.secrets(stored).await;
+        let mut config = self.edited(route, &secrets.hide(stored))?.unwrap_or_default();
+        secrets.restore(&mut config, stored);
+        refuse_hidden(&config)?;
+        self.refuse_ignored(&config, stored).await?;
+        self.store(name, &config, Method::PUT, &path_of(name, "/config"), &json!(config)).await
+    }
+
+    pub(super) async fn validate(&self) -> Result<Option<Response<Bytes>>> {
+        let mut config = bodies::config(self.call.body()?).map_err(Refusal::bad_request)?;
+        let name = config.get("name").cloned().unwrap_or_default();
+        let stored = match self.java.known(&name) {
+            Some(stored) if self.native_connector(&name).await?.is_none() => Some(stored.config),
+            _ => None,
+        };
+        if stored.is_none() && !self.needs_java(&config).await? {
+            return Ok(None);
+        }
+        self.require_host()?;
+        if let Some(stored) = &stored {
+            self.java.send(&Method::GET, "/", &Value::Null).await?;
+            self.secrets(stored).await.restore(&mut config, stored);
+        }
+        refuse_hidden(&config)?;
+        self.keep_out_of_log(&config).await?;
+        let (status, mut infos) = self.java.send(&Method::PUT, &self.path(), &json!(config)).await?;
+        self.screen_validation(&config, &mut infos).await?;
+        Ok(Some(response(status, &infos)))
+    }
+}
+
+pub(super) fn offsets_body(changes: OffsetChanges) -> Value {
+    json!({"offsets": changes.into_iter().map(|(partition, offset)| json!({"partition": partition, "offset": offset})).collect::<Value>()})
+}
+
+/// Java would take that word for the password.
+fn refuse_hidden(config: &Properties) -> Result<()> {
+    let Some((key, _)) = config.iter().find(|(_, value)| value.contains(HIDDEN)) else { return Ok(()) };
+    Err(Refusal::bad_request(format!(
+        "{key} has the text {HIDDEN} in place of its value. Write the value, or a reference to it: a stored secret is kept only while \
+         the address and the TLS stay the same."
+    )))
+}

@@ -1,0 +1,384 @@
+//! Moves a connector between this worker's group and Java's, with its offsets.
+//!
+//! Invariant: at most one of the two runs, and the old one is deleted only when the new one has its
+//! config and its offsets. So a move that is interrupted can be repeated.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::{Method, Response, StatusCode};
+use ottla_connect_api::{JsonMap, Properties};
+use ottla_connect_core::config::{RUNTIME, lacking_plugins, validate};
+use ottla_connect_core::plugins::PluginType;
+use ottla_connect_rest::bodies::{NewConnector, TargetState};
+use ottla_connect_rest::encoded;
+use ottla_connect_worker::OffsetChanges;
+use ottla_wire::common::inert::shell_word;
+use ottla_wire::internal::Collect;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::info;
+
+use super::both::{Both, path_of};
+use super::changes::offsets_body;
+use crate::herder::HerderError;
+use crate::java::exclude_old_tasks;
+use crate::rest::error::{Refusal, Result, ok};
+
+/// Less than a request may take, so that the answer can say what is left to do.
+const LIMIT: Duration = Duration::from_secs(80);
+const STATE_LIMIT: Duration = Duration::from_secs(20);
+/// More than Java gives a task to stop, by default.
+const STOP_PAUSE: Duration = Duration::from_secs(15);
+const PAUSE: Duration = Duration::from_millis(200);
+
+type Offsets = Vec<(JsonMap, JsonMap)>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Side {
+    Native,
+    Java,
+}
+
+/// A connector on one side.
+struct Found {
+    config: Properties,
+    task_count: u32,
+    state: TargetState,
+}
+
+struct Move<'a> {
+    both: &'a Both<'a>,
+    name: &'a str,
+    from: Side,
+    to: Side,
+    config: Properties,
+}
+
+impl Both<'_> {
+    pub(super) async fn move_connector(&self) -> Result<Response<Bytes>> {
+        let (name, deadline) = (self.call.path[1].as_str(), Instant::now() + LIMIT);
+        let body: Value = serde_json::from_slice(self.call.body()?).unwrap_or_default();
+        let (from, to) = match body["to"].as_str() {
+            Some("native") => (Side::Java, Side::Native),
+            Some("java") => (Side::Native, Side::Java),
+            _ => return Err(Refusal::bad_request(r#"The body must be {"to":"native"} or {"to":"java"}"#)),
+        };
+        let _turn = self.java.turn(name).await;
+        self.herder.require_leader().await?;
+        let mut moving = Move { both: self, name, from, to, config: Properties::new() };
+        let answer = |is_moved: bool, state: TargetState| {
+            ok(&json!({"name": name, "runtime": body["to"], "moved": is_moved, "state": state.name()}))
+        };
+        let (old, new) = match (moving.find(from).await?, moving.find(to).await?) {
+            (Some(old), new) => (old, new),
+            (None, Some(new)) => return Ok(answer(false, new.state)),
+            (None, None) => return Err(Refusal::not_found(format!("Connector {name} not found"))),
+        };
+        moving.config = without_runtime(&old.config);
+        self.keep_out_of_log(&moving.config).await?;
+        moving.check(&old, new.as_ref()).await?;
+        let late = || Refusal::bad_request("Its old tasks have not ended in time, or a sink's group has other members.");
+        match timeout_at(deadline, moving.run(&old, new.as_ref())).await.unwrap_or_else(|_| Err(late())) {
+            Ok(state) => Ok(answer(true, state)),
+            // A client would repeat a conflict in silence, and the connector would stay stopped.
+            Err(Refusal::Status(_, reason) | Refusal::Forward(reason)) => Err(Refusal::Status(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("The move was interrupted, and {name} may be stopped; move it again, and then resume it. {reason}"),
+            )),
+        }
+    }
+}
+
+fn without_runtime(config: &Properties) -> Properties {
+    let mut config = config.clone();
+    config.remove(RUNTIME);
+    config
+}
+
+impl Move<'_> {
+    /// Returns the body of a request to Java that must succeed. It outlasts a rebalance.
+    async fn ask(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
+        loop {
+            let (status, mut answer) = self.both.java.send(&method, path, body).await?;
+            if status.is_success() {
+                return Ok(answer);
+            }
+            self.both.screen(&self.config, &mut answer).await?;
+            let message = answer["message"].as_str().unwrap_or_default();
+            if status != StatusCode::CONFLICT || message.contains("already exists") {
+                return Err(Refusal::Status(status, format!("Java's worker says: {message}")));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn tell(&self, method: Method, below: &str) -> Result<Value> {
+        self.ask(method, &path_of(self.name, below), &Value::Null).await
+    }
+
+    /// Returns `Null` before the connector has a status.
+    async fn status_in_java(&self) -> Result<Value> {
+        let (status, body) = self.both.java.send(&Method::GET, &path_of(self.name, "/status"), &Value::Null).await?;
+        Ok(if status.is_success() { body } else { Value::Null })
+    }
+
+    async fn find(&self, side: Side) -> Result<Option<Found>> {
+        let (both, name) = (self.both, self.name);
+        if side == Side::Native {
+            let state = both.herder.target_state(name).await?;
+            return Ok(both.native_connector(name).await?.map(|it| Found { config: it.config, task_count: it.task_count, state }));
+        }
+        let Some(found) = both.java.find(name).await? else { return Ok(None) };
+        let state = match found.target_state {
+            Some(state) => state,
+            None => self.settled_state_in_java().await?,
+        };
+        Ok(Some(Found { config: found.config, task_count: found.task_count, state }))
+    }
+
+    /// A connector that restarts, or is between two workers, may be meant to run or not.
+    async fn settled_state_in_java(&self) -> Result<TargetState> {
+        let began = Instant::now();
+        while began.elapsed() < STATE_LIMIT {
+            match self.status_in_java().await?["connector"]["state"].as_str() {
+                Some("RUNNING" | "FAILED") => return Ok(TargetState::Started),
+                Some("PAUSED") => return Ok(TargetState::Paused),
+                Some("STOPPED") => return Ok(TargetState::Stopped),
+                _ => sleep(PAUSE).await,
+            }
+        }
+        let reason = "None of Java's workers has it now, so its state is unknown; move it when one has.";
+        Err(Refusal::bad_request(format!("{} stays where it is. {reason}", self.name)))
+    }
+
+    /// Refuses a move that cannot work, before anything has changed.
+    async fn check(&self, old: &Found, new: Option<&Found>) -> Result<()> {
+        let (both, name) = (self.both, self.name);
+        let refuse = |reason: String| Err(Refusal::bad_request(format!("{name} stays where it is. {reason}")));
+        if new.is_some_and(|new| without_runtime(&new.config) != self.config) {
+            return refuse("Both groups have a connector of this name, with different configs; delete one of them.".to_owned());
+        }
+        if new.is_some() && both.java.group().is_none() {
+            return refuse(
+                "Both sides have it, so they may be one group, and deleting one would delete both; set java.group.id.".to_owned(),
+            );
+        }
+        // A connector that cannot run here has never used this worker's converters.
+        let can_run_here = lacking_plugins(both.plugins, &self.config).is_empty();
+        let mut unset = both.java.uncertain_converters();
+        unset.retain(|key| can_run_here && !self.config.contains_key(*key));
+        if !unset.is_empty() {
+            let keys = unset.join(" and ");
+            return refuse(format!("Java's workers may have other converters than this one; set {keys} with their properties in it."));
+        }
+        let is_sink = both.plugins.connector_type(&self.config) == Some(PluginType::Sink);
+        if self.old_group().is_none() && both.worker.exactly_once() && !is_sink {
+            return refuse("Its tasks in Java cannot be fenced without their group; set java.group.id in this worker.".to_owned());
+        }
+        if self.ask(Method::GET, "/", &Value::Null).await?["kafka_cluster_id"].as_str() != both.cluster_id.as_deref() {
+            return refuse("Java's workers use another Kafka cluster.".to_owned());
+        }
+        if self.to == Side::Native && both.has_javas_provider(&self.config) {
+            return refuse("It refers to a provider of secrets that only Java's worker has.".to_owned());
+        }
+        both.check_name(name, self.to == Side::Java).await?;
+        if self.are_offsets_in_doubt(old, new).await? {
+            return refuse(format!(
+                "Both sides have it stopped, at different offsets, as after an interrupted move to Java. Resume the one whose offsets \
+                 count, and move it again; 'ottla connect resume {}' on this worker resumes ottla's.",
+                shell_word(name)
+            ));
+        }
+        let mut errors = if self.to == Side::Java { self.errors_in_java().await? } else { self.native_errors().await };
+        errors.extend(both.ignored_in_java(&self.config, &Properties::new()).await?);
+        if errors.is_empty() {
+            return Ok(());
+        }
+        let mut answer = json!({"message": errors.join(" ")});
+        both.screen(&self.config, &mut answer).await?;
+        refuse(answer["message"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// A move to Java creates the twin before its offsets, which must then not replace the real ones.
+    async fn are_offsets_in_doubt(&self, old: &Found, new: Option<&Found>) -> Result<bool> {
+        let are_stopped = old.state == TargetState::Stopped && new.is_some_and(|new| new.state == TargetState::Stopped);
+        Ok(are_stopped && self.to == Side::Native && !self.changes_from_java().await?.is_empty())
+    }
+
+    async fn native_errors(&self) -> Vec<String> {
+        let lacking = lacking_plugins(self.both.plugins, &self.config);
+        if !lacking.is_empty() {
+            return lacking.into_iter().map(|(_, class)| format!("ottla lacks the class {class}.")).collect();
+        }
+        let mut errors = match validate(self.both.worker, self.both.plugins, &self.config).await {
+            Ok(infos) => infos.errors().into_iter().map(str::to_owned).collect(),
+            Err(error) => vec![error.to_string()],
+        };
+        // The key that was probably meant would change what runs.
+        if errors.iter().any(|error| error.starts_with("Unknown configuration")) {
+            errors.push("To keep what runs now, remove an unknown key.".to_owned());
+        }
+        errors
+    }
+
+    async fn errors_in_java(&self) -> Result<Vec<String>> {
+        let class = self.config.get("connector.class").map_or("", |class| class.trim());
+        if !self.both.java.has_plugin(class).await? {
+            return Ok(vec![format!("Java's worker lacks the class {class}; add its jar to plugin.path.")]);
+        }
+        let path = format!("/connector-plugins/{}/config/validate", encoded(class));
+        let infos = self.ask(Method::PUT, &path, &json!(self.config)).await?;
+        let errors = infos["configs"].as_array().into_iter().flatten().filter_map(|key| key["value"]["errors"].as_array()).flatten();
+        Ok(errors.filter_map(Value::as_str).map(str::to_owned).collect())
+    }
+
+    /// Returns the group with which the old tasks' transactional ids begin.
+    fn old_group(&self) -> Option<&str> {
+        match self.from {
+            Side::Java => self.both.java.group(),
+            Side::Native => self.both.worker.values().originals().get("group.id").map(|group| group.trim()),
+        }
+    }
+
+    /// Returns the state that the connector has now.
+    async fn run(&self, old: &Found, new: Option<&Found>) -> Result<TargetState> {
+        let both = self.both;
+        self.stop_old().await?;
+        // A twin that has been resumed is ahead of the old connector, and keeps a sink's group busy.
+        if let Some(new) = new.filter(|new| new.state != TargetState::Stopped) {
+            return self.delete_old().await.map(|()| new.state);
+        }
+        let excluded = exclude_old_tasks(both.worker, both.plugins, &self.config, self.old_group().unwrap_or_default(), old.task_count);
+        excluded.await.map_err(HerderError::from)?;
+        match self.to {
+            Side::Native => self.create_native(new.is_some()).await?,
+            Side::Java => self.create_in_java(new.is_some()).await?,
+        }
+        self.delete_old().await?;
+        match (self.to, old.state) {
+            (_, TargetState::Stopped) => {}
+            (Side::Native, state) => both.herder.set_target_state(self.name, state).await?,
+            (Side::Java, TargetState::Paused) => _ = self.tell(Method::PUT, "/pause").await?,
+            (Side::Java, TargetState::Started) => _ = self.tell(Method::PUT, "/resume").await?,
+        }
+        info!("moved the connector {} {} Java's workers", self.name, if self.to == Side::Java { "to" } else { "from" });
+        Ok(old.state)
+    }
+
+    async fn stop_old(&self) -> Result<()> {
+        if self.from == Side::Native {
+            return Ok(self.both.herder.stop_everywhere(self.name).await?);
+        }
+        // Java removes the statuses of tasks after the rebalance, which waits for their end. A task
+        // that it has given up while it started may write its status later, and only another
+        // rebalance removes that.
+        let mut next_stop = Instant::now();
+        loop {
+            if Instant::now() >= next_stop {
+                self.tell(Method::PUT, "/stop").await?;
+                next_stop = Instant::now() + STOP_PAUSE;
+            }
+            let status = self.status_in_java().await?;
+            if status["tasks"] == json!([]) && matches!(status["connector"]["state"].as_str(), Some("STOPPED" | "FAILED")) {
+                return Ok(());
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn delete_old(&self) -> Result<()> {
+        if self.from == Side::Native {
+            return Ok(self.both.herder.delete_connector(self.name).await?);
+        }
+        self.tell(Method::DELETE, "").await?;
+        self.both.java.remember(self.name, None);
+        // The next status must not find a twin.
+        Ok(self.both.java.find(self.name).await.map(drop)?)
+    }
+
+    /// The offsets come first, so that nobody can resume the connector without them.
+    async fn create_native(&self, exists: bool) -> Result<()> {
+        let (herder, name) = (self.both.herder, self.name);
+        let changes = self.changes_from_java().await?;
+        if !changes.is_empty() {
+            herder.set_offsets_for(name, &self.config, changes).await?;
+        }
+        if !exists {
+            herder.put_connector_config(name, self.config.clone(), Some(TargetState::Stopped), false).await?;
+        }
+        Ok(())
+    }
+
+    async fn create_in_java(&self, exists: bool) -> Result<()> {
+        let (java, name) = (self.both.java, self.name);
+        if !exists {
+            let new = NewConnector { name: name.to_owned(), config: self.config.clone(), initial_state: Some(TargetState::Stopped) };
+            java.remember(name, Some(&self.ask(Method::POST, "/connectors", &new.to_json()).await?));
+        }
+        let changes = self.changes_for_java().await?;
+        if !changes.is_empty() {
+            self.ask(Method::PATCH, &path_of(name, "/offsets"), &offsets_body(changes)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns what gives this side Java's offsets. A child shares them.
+    async fn changes_from_java(&self) -> Result<OffsetChanges> {
+        if self.both.java.is_child() {
+            return Ok(Vec::new());
+        }
+        Ok(difference(self.offsets_in_java().await?, self.both.herder.offsets_for(self.name, &self.config).await?))
+    }
+
+    async fn changes_for_java(&self) -> Result<OffsetChanges> {
+        if self.both.java.is_child() {
+            return Ok(Vec::new());
+        }
+        let (herder, present) = (self.both.herder, self.offsets_in_java().await?);
+        if herder.can_read(&self.config).await? {
+            return Ok(difference(herder.offsets_for(self.name, &self.config).await?, present));
+        }
+        // This group has taken it over from Java's. A sink's offsets are those of its consumer group,
+        // and a source's own topic overrules the worker's, so Java has these already.
+        let stored = herder.offsets_by_name(self.name).await?;
+        let has_own = stored.is_empty() || self.config.contains_key("offsets.storage.topic");
+        let mut changes = difference(stored, present.clone());
+        changes.retain(|(partition, _)| !(has_own && present.iter().any(|(other, _)| other == partition)));
+        Ok(changes)
+    }
+
+    async fn offsets_in_java(&self) -> Result<Offsets> {
+        let answer = self.tell(Method::GET, "/offsets").await?;
+        let entry = |it: &Value| Some((it["partition"].as_object()?.clone(), it["offset"].as_object()?.clone()));
+        let offsets = answer["offsets"].as_array().and_then(|all| all.iter().filter(|it| !it["offset"].is_null()).map(entry).collect());
+        offsets.ok_or_else(|| Refusal::bad_request("Java's worker has offsets without a partition, which cannot be copied."))
+    }
+}
+
+/// Returns the changes that turn `present` into `wanted`. Groups that share their offsets need none.
+fn difference(wanted: Offsets, present: Offsets) -> OffsetChanges {
+    let key = |partition: &JsonMap| json!(partition.iter().collect_map()).to_string();
+    let mut present: BTreeMap<String, _> = present.into_iter().map(|entry| (key(&entry.0), entry)).collect_map();
+    let is_changed = |(partition, offset): &(JsonMap, JsonMap)| present.remove(&key(partition)).is_none_or(|(_, other)| other != *offset);
+    let mut changes: OffsetChanges = wanted.into_iter().filter(is_changed).map(|(partition, offset)| (partition, Some(offset))).collect();
+    changes.extend(present.into_values().map(|(partition, _)| (partition, None)));
+    changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_that_differ_are_set_and_stale_ones_removed() {
+        let map = |json: Value| json.as_object().cloned().expect("an object");
+        let entry = |partition: Value, at: i64| (map(partition), map(json!({"at": at})));
+        let wanted = vec![entry(json!({"a": 1, "b": 1}), 1), entry(json!({"a": 2}), 5), entry(json!({"a": 3}), 7)];
+        let present = vec![entry(json!({"b": 1, "a": 1}), 1), entry(json!({"a": 2}), 4), entry(json!({"a": 9}), 9)];
+        let changes = offsets_body(difference(wanted, present));
+        let expected = [(2, json!({"at": 5})), (3, json!({"at": 7})), (9, Value::Null)];
+        assert_eq!(changes["offsets"], json!(expected.map(|(a, offset)| json!({"partition": {"a": a}, "offset": offset}))));
+    }
+}

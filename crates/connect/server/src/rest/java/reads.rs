@@ -1,0 +1,172 @@
+//! The requests that read connectors and plugins of both groups.
+//!
+//! Invariant: a connector whose worker does not answer stays in every list. It is `UNASSIGNED`, and
+//! its trace says why.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::{Method, Response, StatusCode};
+use ottla_connect_core::config::JavaSecrets;
+use ottla_connect_rest::encoded;
+use ottla_wire::internal::Collect;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::both::{Both, json_of, response};
+use crate::java::{JavaConnector, Unavailable};
+use crate::rest::error::{Refusal, Result, message_of, ok};
+use crate::rest::routes::ConnectorRoute;
+use crate::rest::{entities, plugins};
+
+/// The leader gives up on Java's worker before this.
+const LEADER_LIMIT: Duration = Duration::from_secs(25);
+const NO_STATUS: &str = "No Java worker has reported on it";
+
+impl Both<'_> {
+    pub(super) async fn list(&self) -> Result<Response<Bytes>> {
+        let (mut all, connectors) = (json_of(&self.native().list().await?), self.java.connectors().await?);
+        if let Some(native) = all.as_array() {
+            let names: BTreeSet<&str> = native.iter().filter_map(Value::as_str).chain(connectors.keys().map(String::as_str)).collect_set();
+            return Ok(ok(&json!(names)));
+        }
+        if connectors.is_empty() {
+            return Ok(ok(&all));
+        }
+        let wanted = self.call.parameters("expand");
+        let wanted: Vec<&str> = ["status", "info"].into_iter().filter(|part| wanted.contains(part)).collect();
+        let host = self.host();
+        let mut live = match &host {
+            Some(url) => self.ask_leader(url).await,
+            None => self.java.read("/connectors?expand=status&expand=info").await.map(|(_, all)| all),
+        };
+        for (name, connector) in &connectors {
+            if let Some(native) = all.get_mut(name) {
+                native.get_mut("status").into_iter().for_each(|status| self.warn_of_twin(name, status));
+                continue;
+            }
+            let mut expanded = json!({});
+            for &part in &wanted {
+                expanded[part] = match live.as_mut().ok().and_then(|all| all.get_mut(name)?.get_mut(part)).map(Value::take) {
+                    Some(answer) if host.is_some() => answer,
+                    Some(mut answer) => self.screen(&connector.config, &mut answer).await.map(|()| answer)?,
+                    None if part == "info" => self.last_info(name, connector),
+                    None => self.unassigned(name, connector, live.as_ref().map_or_else(|reason| reason.0.as_str(), |_| NO_STATUS)),
+                };
+            }
+            all[name] = expanded;
+        }
+        Ok(ok(&all))
+    }
+
+    /// Returns the leader's answer to this very request.
+    async fn ask_leader(&self, url: &str) -> std::result::Result<Value, Unavailable> {
+        let reason = match timeout(LEADER_LIMIT, self.peers.forward(url, self.call)).await {
+            Ok(Ok(answer)) if answer.status().is_success() => return Ok(json_of(&answer)),
+            Ok(Ok(answer)) => message_of(&answer),
+            Ok(Err(Refusal::Status(_, message) | Refusal::Forward(message))) => message,
+            Err(_) => format!("no answer within {} seconds", LEADER_LIMIT.as_secs()),
+        };
+        Err(Unavailable(format!("The leader at {url}, which has to run Java's worker, does not tell: {reason}")))
+    }
+
+    pub(super) async fn read(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {
+        let name = self.call.path[1].as_str();
+        let known = self.java.known(name);
+        if self.native_connector(name).await?.is_some() {
+            let answer = self.native().one(route).await?;
+            if route != ConnectorRoute::Status || known.is_none() {
+                return Ok(answer);
+            }
+            let mut status = json_of(&answer);
+            self.warn_of_twin(name, &mut status);
+            return Ok(ok(&status));
+        }
+        let found = if known.is_some() { known } else { self.java.find(name).await? };
+        let Some(connector) = found else { return self.native().one(route).await };
+        let answer = match (self.host(), route) {
+            (Some(url), ConnectorRoute::Info | ConnectorRoute::Status) => self.ask_leader(&url).await.map(|it| ok(&it)),
+            (Some(url), _) => return Err(Refusal::Forward(url)),
+            (None, _) => self.read_from_java(route, &connector).await?,
+        };
+        match (answer, route) {
+            (Ok(answer), _) => Ok(answer),
+            (Err(reason), _) if self.is_deleted(name).await => Err(Refusal::not_found(format!("Connector {name} not found: {reason}"))),
+            (Err(_), ConnectorRoute::Info) => Ok(ok(&self.last_info(name, &connector))),
+            (Err(reason), ConnectorRoute::Status) => Ok(ok(&self.unassigned(name, &connector, &reason.0))),
+            (Err(reason), _) => Err(reason.into()),
+        }
+    }
+
+    /// A follower learns of a deletion a moment after the leader.
+    async fn is_deleted(&self, name: &str) -> bool {
+        self.host().is_some() && self.java.connectors().await.is_ok_and(|all| !all.contains_key(name))
+    }
+
+    async fn read_from_java(&self, route: ConnectorRoute, of: &JavaConnector) -> Result<std::result::Result<Response<Bytes>, Unavailable>> {
+        let answer = match route {
+            // This waits for open transactions.
+            ConnectorRoute::Offsets => self.java.send(&Method::GET, &self.path(), &Value::Null).await,
+            _ => self.java.read(&self.path()).await,
+        };
+        let (status, mut body) = match answer {
+            Ok(answer) => answer,
+            Err(reason) => return Ok(Err(reason)),
+        };
+        match (status, route) {
+            (StatusCode::OK, ConnectorRoute::Config) => self.screen_config(&mut body).await,
+            (StatusCode::OK, ConnectorRoute::Tasks) => self.screen_tasks(&of.config, &mut body).await?,
+            (StatusCode::OK, ConnectorRoute::Topics | ConnectorRoute::Offsets) => {}
+            _ => self.screen(&of.config, &mut body).await?,
+        }
+        Ok(Ok(response(status, &body)))
+    }
+
+    fn last_info(&self, name: &str, connector: &JavaConnector) -> Value {
+        let config = JavaSecrets { plugins: self.plugins, passwords: None }.hide(&connector.config);
+        let tasks: Vec<Value> = (0..connector.task_count as usize).map(|task| entities::task_id(name, task)).collect();
+        json!({"name": name, "config": config, "tasks": tasks, "type": connector.kind})
+    }
+
+    fn unassigned(&self, name: &str, connector: &JavaConnector, reason: &str) -> Value {
+        let task = |id| json!({"id": id, "state": "UNASSIGNED", "worker_id": self.worker_id, "trace": reason});
+        let tasks: Vec<Value> = (0..connector.task_count).map(task).collect();
+        let mut own = json!({"state": "UNASSIGNED", "worker_id": self.worker_id, "trace": reason});
+        if !self.worker.like_kafka() {
+            own["runtime"] = json!("java");
+        }
+        json!({"name": name, "connector": own, "tasks": tasks, "type": connector.kind})
+    }
+
+    /// A move was interrupted, or somebody has gone to Java's own port.
+    fn warn_of_twin(&self, name: &str, status: &mut Value) {
+        if status["connector"].is_object() && status["connector"]["trace"].is_null() {
+            status["connector"]["trace"] = json!(format!("Java's workers have a connector {name} too; 'ottla connect move' leaves one"));
+        }
+    }
+
+    pub(super) async fn list_plugins(&self) -> Result<Response<Bytes>> {
+        self.require_host()?;
+        let has_all = self.call.flag("connectorsOnly")? == Some(false);
+        let (mut all, of_java) = (json_of(&plugins::list(self.plugins, self.call)?), self.java.plugins().await?);
+        let is_wanted = |plugin: &&Value| {
+            let is_native = self.plugins.any(plugin["class"].as_str().unwrap_or_default()).is_some();
+            !is_native && (has_all || plugin["type"] == "source" || plugin["type"] == "sink")
+        };
+        if let Some(all) = all.as_array_mut() {
+            all.extend(of_java.as_array().into_iter().flatten().filter(is_wanted).cloned());
+        }
+        Ok(ok(&all))
+    }
+
+    pub(super) async fn describe_plugin(&self) -> Result<Option<Response<Bytes>>> {
+        if self.plugins.any(&self.call.path[1]).is_some() {
+            return Ok(None);
+        }
+        self.require_host()?;
+        let version = self.call.parameter("version").map(|it| format!("?version={}", encoded(it))).unwrap_or_default();
+        let (status, keys) = self.java.send(&Method::GET, &(self.path() + &version), &Value::Null).await?;
+        Ok(Some(response(status, &keys)))
+    }
+}

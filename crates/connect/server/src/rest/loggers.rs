@@ -1,0 +1,114 @@
+//! The requests below `/admin/loggers`.
+//!
+//! Differs: the loggers are ottla's, such as `ottla::connect::worker`, and Java's names stand for
+//! them. Source: `LoggingResource`, `Loggers`; KIP-495, KIP-976.
+
+use std::collections::BTreeMap;
+use std::sync::MutexGuard;
+
+use bytes::Bytes;
+use hyper::{Response, StatusCode};
+use ottla_connect_rest::bodies;
+use ottla_service::loggers::{LEVELS, ROOT, loggers};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::internal::sync::Mutex;
+use serde_json::{Map, Value, json};
+
+use super::call::Call;
+use super::error::{Refusal, Result, empty, ok};
+use crate::herder::Herder;
+
+/// These are listed even before their first line.
+const USUAL: [&str; 3] = ["ottla::client", "ottla::connect", "ottla::connector"];
+
+/// Java's packages, each with the logger that does their work. The first that contains a name counts.
+const ALIASES: [(&str, &str); 12] = [
+    ("org.apache.kafka.connect.runtime.rest", "ottla::connect::rest"),
+    ("org.apache.kafka.connect.runtime.distributed", "ottla::connect::herder"),
+    ("org.apache.kafka.connect.runtime.standalone", "ottla::connect::herder"),
+    ("org.apache.kafka.connect.runtime.errors", "ottla::connect::worker::errors"),
+    ("org.apache.kafka.connect.storage", "ottla::connect::storage"),
+    ("org.apache.kafka.connect.mirror", "ottla::connector::mirror"),
+    ("org.apache.kafka.connect.file", "ottla::connector::file"),
+    ("org.apache.kafka.connect", "ottla::connect"),
+    ("org.apache.kafka.clients", "ottla::client"),
+    ("io.debezium", "ottla::connector"),
+    ("io.confluent.connect", "ottla::connector"),
+    ("com.mongodb.kafka", "ottla::connector"),
+];
+
+/// When each logger last got another level. A process has one set of loggers.
+static MODIFIED: Mutex<BTreeMap<String, i64>> = Mutex::new(BTreeMap::new());
+
+fn modified() -> MutexGuard<'static, BTreeMap<String, i64>> {
+    MODIFIED.lock()
+}
+
+fn all(known: &[&str]) -> Map<String, Value> {
+    let modified = modified();
+    let entry = |(name, level): (String, String)| (name.clone(), json!({"level": level, "last_modified": modified.get(&name)}));
+    loggers().list(known).into_iter().map(entry).collect()
+}
+
+/// Returns the logger that a name stands for, if this process has one.
+fn find(name: &str) -> Option<&str> {
+    let contains = |package: &str| name.strip_prefix(package).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+    match name {
+        _ if name.eq_ignore_ascii_case(ROOT) => Some(ROOT),
+        "org" | "org.apache" | "org.apache.kafka" => Some("ottla"),
+        _ if loggers().exists(name) || USUAL.contains(&name) => Some(name),
+        _ => ALIASES.iter().find(|(package, _)| contains(package)).map(|(_, logger)| *logger),
+    }
+}
+
+/// Sets the level of a logger and of all below it, and returns the names of those that had another.
+/// A level for the whole cluster may name a logger that only another worker has used so far.
+pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
+    let Some(logger) = find(logger).or(logger.starts_with("ottla::").then_some(logger)) else { return Vec::new() };
+    let level = if level == "ALL" { "TRACE" } else { level };
+    let is_below = |name: &str| logger == ROOT || name.strip_prefix(logger).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
+    let mut known = USUAL.to_vec();
+    known.extend(Some(logger).filter(|logger| *logger != ROOT));
+    let (mut modified, now) = (modified(), SystemClock::shared().now_ms());
+    let mut affected = Vec::new();
+    for (name, before) in loggers().list(&known).into_iter().filter(|(name, _)| is_below(name)) {
+        // This fails only if the process has no log.
+        let _ = loggers().set_level(&name, Some(level).filter(|_| name == logger));
+        if before != level {
+            modified.insert(name.clone(), now);
+            affected.push(name);
+        }
+    }
+    affected
+}
+
+fn unknown(name: &str) -> Refusal {
+    Refusal::not_found(format!("Logger {name} not found."))
+}
+
+pub(super) fn list() -> Response<Bytes> {
+    ok(&Value::Object(all(&USUAL)))
+}
+
+pub(super) fn get(call: &Call<'_>) -> Result<Response<Bytes>> {
+    let logger = find(&call.path[2]).ok_or_else(|| unknown(&call.path[2]))?;
+    let known = Vec::from_iter(Some(logger).filter(|logger| *logger != ROOT));
+    all(&known).get(logger).map(ok).ok_or_else(|| unknown(logger))
+}
+
+pub(super) async fn put(herder: &Herder, call: &Call<'_>) -> Result<Response<Bytes>> {
+    let logger = call.path[2].as_str();
+    let level = bodies::patch(call.body()?).map_err(Refusal::bad_request)?.remove("level").flatten();
+    let level = level.ok_or_else(|| Refusal::bad_request("Desired 'level' parameter was not specified in request."))?;
+    if !LEVELS.contains(&level.as_str()) && !["OFF", "ALL"].contains(&level.as_str()) {
+        return Err(Refusal::not_found(format!("invalid log level '{level}'.")));
+    }
+    if find(logger).is_none() {
+        return Err(Refusal::not_found(format!("Logger {logger} not found. The worker's own is ottla::connect.")));
+    }
+    match call.parameter("scope").unwrap_or("worker").to_ascii_lowercase().as_str() {
+        "worker" => Ok(ok(&json!(set_level(logger, &level)))),
+        "cluster" => Ok(herder.set_cluster_log_level(logger, &level).await.map(|()| empty(StatusCode::NO_CONTENT))?),
+        _ => Err(Refusal::bad_request("The parameter scope takes worker or cluster")),
+    }
+}

@@ -1,0 +1,59 @@
+//! `GET /progress`: how far each task of the cluster has come.
+//!
+//! The numbers change too often for the status topic, so the worker that gets the request asks the
+//! others. It leaves out the tasks of one that does not answer in time, or is Apache's.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use hyper::Response;
+use ottla_connect_core::storage::State;
+use ottla_wire::internal::Collect;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::call::Call;
+use super::error::{Result, ok};
+use super::forward::Peers;
+use crate::herder::Herder;
+
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The numbers of tasks, by their connectors and their own numbers.
+type Tasks = BTreeMap<String, BTreeMap<String, Value>>;
+
+pub(super) async fn of_cluster(herder: &Herder, worker_id: &str, peers: &Peers, call: &Call<'_>) -> Result<Response<Bytes>> {
+    let mut parts = Vec::new();
+    if call.flag("forward")?.is_none() {
+        let tasks = herder.known_statuses().into_iter().flat_map(|info| info.tasks);
+        let workers: BTreeSet<String> = tasks.filter(|(_, it)| it.state != State::Unassigned).map(|(_, it)| it.worker_id).collect_set();
+        let answers = join_all(workers.iter().filter(|other| *other != worker_id).map(|other| of_other(peers, other, call))).await;
+        parts.extend(answers.into_iter().flatten());
+    }
+    let mut all = Tasks::new();
+    for (connector, tasks) in parts.into_iter().chain([of_this(herder)]).flatten() {
+        all.entry(connector).or_default().extend(tasks);
+    }
+    Ok(ok(&json!(all)))
+}
+
+async fn of_other(peers: &Peers, worker_id: &str, call: &Call<'_>) -> Option<Tasks> {
+    let (scheme, _) = peers.own_url.split_once("://")?;
+    let response = timeout(PATIENCE, peers.forward(&format!("{scheme}://{worker_id}/"), call)).await.ok()?.ok()?;
+    serde_json::from_slice(response.body()).ok().filter(|_| response.status().is_success())
+}
+
+fn of_this(herder: &Herder) -> Tasks {
+    let mut all = Tasks::new();
+    for (id, counts) in herder.task_counts() {
+        let standing = counts.progress.standing();
+        let numbers = json!({
+            "lag": standing.lag(), "milliseconds_behind_source": standing.behind_source_ms, "held_partitions": standing.held_partitions,
+            "last_record_timestamp": standing.last_record_ms, "last_commit_timestamp": standing.last_commit_ms,
+        });
+        all.entry(id.connector).or_default().insert(id.task.to_string(), numbers);
+    }
+    all
+}

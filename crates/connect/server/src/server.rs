@@ -1,0 +1,245 @@
+//! Starts a worker with its herder and its REST API, and stops them.
+//!
+//! Source: `AbstractConnectCli`, `Connect`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{anyhow, bail};
+use hyper::StatusCode;
+use ottla_client::{ClientKind, Cluster};
+use ottla_connect_api::{Plugin, Properties};
+use ottla_connect_core::config::{Mode, WorkerConfig, client_config};
+use ottla_connect_core::plugins::Plugins;
+use ottla_connect_rest::bodies::NewConnector;
+use ottla_service::endpoint::Pending;
+use ottla_service::logins::Users;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+use tracing::{error, info, warn};
+
+use crate::herder::{Herder, SetLogLevel, Surroundings};
+use crate::java::{self, JavaSettings, JavaWorkers};
+use crate::rest::{self, Backend, Ports, Scope, Serving};
+
+const PAUSE: Duration = Duration::from_millis(250);
+/// How long the connector of a file waits for the end of a rebalance, or for another leader.
+const REBALANCE_PATIENCE: Duration = Duration::from_secs(60);
+/// How long it waits for Java's worker.
+const JAVA_PATIENCE: Duration = Duration::from_secs(120);
+
+pub struct Settings {
+    pub is_standalone: bool,
+    pub properties: Properties,
+    /// The connectors. The worker adds the converters and Kafka's transforms.
+    pub plugins: Vec<Plugin>,
+    /// Who may log in, if the properties name nobody.
+    pub users: Option<Users>,
+    /// How long the start tries to reach a broker.
+    pub broker_timeout: Duration,
+    /// The release of Kafka that the worker reports.
+    pub kafka_version: &'static str,
+    /// `KAFKA_CLI_COMPAT` is set.
+    pub like_kafka: bool,
+}
+
+/// A worker that answers on its ports.
+pub struct Server {
+    backend: Arc<Backend>,
+    serving: Serving,
+    urls: String,
+    /// The herder's task. It is `None` when it has ended.
+    running: Option<JoinHandle<anyhow::Result<()>>>,
+    stop: oneshot::Sender<()>,
+    /// The task that watches Java's workers, and what stops it.
+    supervisor: Option<(JoinHandle<()>, oneshot::Sender<()>)>,
+}
+
+impl Server {
+    /// Returns when the ports are open. They come first, so that a start that cannot succeed creates no
+    /// topic.
+    ///
+    /// The caller goes on to [`Server::apply`] each of `connectors`. Until then, their tasks do no
+    /// work with another config.
+    pub fn start(settings: Settings, connectors: &[NewConnector]) -> Pending<'static, anyhow::Result<Server>> {
+        let announced = connectors.iter().map(|connector| (connector.name.clone(), connector.config.clone())).collect();
+        Box::pin(async move {
+            let mode = if settings.is_standalone { Mode::Standalone } else { Mode::Distributed };
+            let (own, is_read) =
+                (java::without_keys_of_child(&settings.properties), |key: &str| rest::is_rest_key(key) || java::is_java_key(key));
+            let config = Arc::new(WorkerConfig::new(mode, own, &is_read, settings.like_kafka)?);
+            let java = JavaSettings::new(&config, &settings.properties, rest::is_rest_key)?.map(|it| Arc::new(JavaWorkers::new(it)));
+            config.warnings().iter().for_each(|warning| warn!("{warning}"));
+            let ports = Ports::bind(config.values().originals(), settings.users.as_ref()).await?;
+            let (plugins, url) = (Arc::new(Plugins::new(settings.plugins)), ports.advertised_url().to_owned());
+            let worker_id = url.split('/').nth(2).unwrap_or_default().to_owned();
+            let set_log_level: SetLogLevel = Arc::new(|logger, level| _ = rest::set_level(logger, level));
+            let surroundings =
+                Surroundings { worker_id: worker_id.clone(), url, leader_client: Some(ports.leader_client(&[])), set_log_level, announced };
+            let herder = match mode {
+                Mode::Standalone => Herder::standalone(Arc::clone(&config), Arc::clone(&plugins), surroundings),
+                Mode::Distributed => Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), surroundings)?,
+            };
+            let (found, cluster_id) = watch::channel(None);
+            let supervisor = java.clone().map(|java| {
+                let (stop, stopped) = oneshot::channel();
+                (tokio::spawn(java::supervise(java, Arc::clone(&config), Arc::clone(&plugins), Arc::clone(&herder), stopped)), stop)
+            });
+            let backend = Arc::new(Backend { herder, config, plugins, java, worker_id, kafka_version: settings.kafka_version, cluster_id });
+            let (stop, stopped) = oneshot::channel();
+            let running = Some(tokio::spawn(run(Arc::clone(&backend), settings.broker_timeout, found, stopped)));
+            Ok(Server { urls: ports.urls(), serving: ports.serve(Scope::All(Arc::clone(&backend))), backend, running, stop, supervisor })
+        })
+    }
+
+    /// Waits until the herder has started.
+    pub fn ready(&mut self) -> Pending<'_, anyhow::Result<()>> {
+        Box::pin(async move {
+            let herder = Arc::clone(&self.backend.herder);
+            tokio::select! {
+                biased;
+                error = self.failed() => Err(error),
+                () = herder.ready() => Ok(()),
+            }
+        })
+    }
+
+    /// Waits until the worker cannot continue, and returns the reason.
+    pub fn failed(&mut self) -> Pending<'_, anyhow::Error> {
+        Box::pin(async move {
+            let Some(running) = &mut self.running else { return std::future::pending().await };
+            let ended = running.await;
+            self.running = None;
+            ended.map_or_else(|panic| anyhow!(panic), |result| result.err().unwrap_or_else(|| anyhow!("the worker has stopped")))
+        })
+    }
+
+    /// Creates a connector, or gives it this config if it has another.
+    pub fn apply<'a>(&'a self, connector: &'a NewConnector) -> Pending<'a, anyhow::Result<()>> {
+        Box::pin(async move {
+            let began = Instant::now();
+            loop {
+                let stored = self.stored_config(&connector.name).await;
+                if stored.as_ref() == Some(&connector.config) {
+                    break;
+                }
+                match self.serving.store(connector, stored.is_some()).await {
+                    Ok(()) if stored.is_some() => info!("replaced the config of the connector {} by that of its file", connector.name),
+                    Ok(()) => info!("created the connector {}", connector.name),
+                    Err((StatusCode::CONFLICT, _)) if began.elapsed() < REBALANCE_PATIENCE => {
+                        sleep(PAUSE).await;
+                        continue;
+                    }
+                    Err((StatusCode::SERVICE_UNAVAILABLE, _)) if self.backend.java.is_some() && began.elapsed() < JAVA_PATIENCE => {
+                        sleep(PAUSE).await;
+                        continue;
+                    }
+                    Err((StatusCode::UNAUTHORIZED, _)) => bail!("the leader needs a login; send the file with 'ottla connect apply'"),
+                    Err((_, message)) => bail!(message),
+                }
+                break;
+            }
+            self.backend.herder.withdraw(&connector.name);
+            Ok(())
+        })
+    }
+
+    async fn stored_config(&self, name: &str) -> Option<Properties> {
+        match self.backend.herder.connector_info(name).await {
+            Ok(stored) => Some(stored.config),
+            Err(_) => Some(self.backend.java.as_ref()?.find(name).await.ok()??.config),
+        }
+    }
+
+    /// Returns the line for standard output that says that the worker is ready.
+    pub fn ready_line(&self) -> Pending<'_, String> {
+        Box::pin(async move {
+            let mut count = self.backend.herder.connectors().await.map_or(0, |names| names.len());
+            if let Some(java) = &self.backend.java {
+                count += java.connectors().await.map_or(0, |connectors| connectors.len());
+            }
+            let (plural, values) = (if count == 1 { "" } else { "s" }, self.backend.config.values());
+            let place = match self.backend.config.mode() {
+                Mode::Standalone => "standalone".to_owned(),
+                Mode::Distributed => format!("group {}", values.string("group.id")),
+            };
+            format!("connect ready on {} ({place}, {count} connector{plural})", self.urls)
+        })
+    }
+
+    /// Returns the topics in which the worker keeps its state.
+    pub fn topics(&self) -> Vec<String> {
+        let given = self.backend.config.values().originals();
+        ["config", "offset", "status"]
+            .iter()
+            .filter_map(|kind| Some(given.get(&format!("{kind}.storage.topic"))?.trim().to_owned()))
+            .chain(self.backend.java.iter().flat_map(|java| java.topics()))
+            .collect()
+    }
+
+    /// Returns the URL of its first port.
+    pub fn url(&self) -> &str {
+        self.urls.split(',').next().unwrap_or_default()
+    }
+
+    /// Stops the connectors and tasks, which store their offsets, and closes the ports.
+    pub fn stop(self) -> Pending<'static, ()> {
+        Box::pin(async move {
+            // The ports stay open meanwhile, because other workers may call this one until it has left.
+            drop(self.stop);
+            if let Some((supervisor, stop)) = self.supervisor {
+                drop(stop);
+                let _ = supervisor.await;
+            }
+            if let Some(running) = self.running
+                && let Ok(Err(cause)) = running.await
+            {
+                error!("the worker had failed: {cause:#}");
+            }
+            self.serving.stop().await;
+        })
+    }
+}
+
+async fn run(
+    backend: Arc<Backend>,
+    broker_timeout: Duration,
+    found: watch::Sender<Option<String>>,
+    mut stopped: oneshot::Receiver<()>,
+) -> anyhow::Result<()> {
+    tokio::select! {
+        id = cluster_id(&backend.config, broker_timeout) => drop(found.send_replace(Some(id?))),
+        _ = &mut stopped => return Ok(()),
+    }
+    let warning = async {
+        if backend.java.is_none() && backend.config.mode() == Mode::Distributed {
+            backend.herder.ready().await;
+            java::warn_of_left_connectors(&backend.config).await;
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        ended = backend.herder.run(Box::pin(async { _ = stopped.await })) => ended,
+        never = Box::pin(warning) => never,
+    }
+}
+
+/// Waits for the brokers, which often start at the same time. A refused login ends the wait.
+pub(crate) async fn cluster_id(config: &WorkerConfig, patience: Duration) -> anyhow::Result<String> {
+    let client = client_config(ClientKind::Admin, &config.client_properties(ClientKind::Admin))?;
+    let (began, mut has_warned) = (Instant::now(), false);
+    loop {
+        match Cluster::connect(&client, "connect").await {
+            Ok(cluster) => {
+                let id = cluster.metadata().cluster_id.clone();
+                cluster.close();
+                return Ok(id.unwrap_or_default());
+            }
+            Err(error) if error.authentication().is_some() => return Err(error.into()),
+            Err(error) if began.elapsed() >= patience => bail!("{error}; name the brokers with --bootstrap-server or bootstrap.servers"),
+            Err(error) if !std::mem::replace(&mut has_warned, true) => warn!("{error}; trying again for up to {} ms", patience.as_millis()),
+            Err(_) => sleep(PAUSE).await,
+        }
+    }
+}

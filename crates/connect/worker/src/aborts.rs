@@ -1,0 +1,94 @@
+//! What an exactly-once source does after the brokers have refused a record of its transaction.
+//!
+//! A consumer that reads uncommitted records, as most do, gets those of each aborted try. So a task
+//! tries again only when that can succeed.
+//!
+//! Differs: Java fails the task.
+
+use ottla_client::{Admin, ClientError, ErrorCode, Producer};
+use ottla_connect_api::{ConnectError, Result};
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::acls::AclOperation;
+
+use super::in_flight::Outcome;
+use super::source_writer::{bad_record, in_transaction, is_of_bad_record};
+
+fn refusals(outcomes: &[Outcome]) -> impl Iterator<Item = (&str, &ClientError)> {
+    outcomes.iter().flat_map(|outcome| outcome.refusals.iter().map(move |refusal| (outcome.topic_of(refusal), &refusal.error)))
+}
+
+/// Returns the task's error, if a record was refused. One refusal fails the waiting records of all
+/// topics, and these are not to blame.
+pub(super) fn cause(outcomes: &[Outcome]) -> Option<ConnectError> {
+    let culprits = || refusals(outcomes).filter(|(_, error)| !error.is_of_transaction());
+    if let Some((topic, error)) = culprits().find(|(_, error)| is_of_bad_record(error)) {
+        return Some(ConnectError::data(format!("cannot write to {topic}: {}", bad_record(error))));
+    }
+    match culprits().next() {
+        Some((topic, error)) => Some(in_transaction(format_args!("cannot write to {topic}"), error)),
+        None => refusals(outcomes).next().map(|(_, error)| in_transaction("cannot write a transaction", error)),
+    }
+}
+
+/// Returns the topics among which one has denied the right to write.
+pub(super) fn suspects(outcomes: &[Outcome]) -> Vec<String> {
+    let denied = refusals(outcomes).filter(|(_, error)| error.is(ErrorCode::TopicAuthorizationFailed));
+    denied.map(|(topic, _)| topic).collect_set().into_iter().map(str::to_owned).collect()
+}
+
+/// Fails while the brokers say that the producer may not write to one of these topics.
+pub(super) async fn check_rights(producer: &Producer, topics: &[String]) -> Result<()> {
+    if topics.is_empty() {
+        return Ok(());
+    }
+    for (topic, described) in Admin::new(producer.cluster().clone()).describe_topics(topics).await {
+        let is_denied = match described {
+            Ok(description) => description.authorized_operations.is_some_and(lacks_write),
+            Err(error) => error.is(ErrorCode::TopicAuthorizationFailed),
+        };
+        if is_denied {
+            return Err(ConnectError::failed(format!(
+                "cannot write to {topic}: Topic authorization failed. The task writes nothing until it has the right Write there"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// A broker that describes a topic without listing that right does not tell the others either.
+fn lacks_write(operations: i32) -> bool {
+    let has = |operation: AclOperation| operations & (1 << operation.code()) != 0;
+    has(AclOperation::Describe) && !has(AclOperation::Write)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::TransactionError;
+    use ottla_connect_api::ErrorKind;
+
+    use super::*;
+    use crate::in_flight::Refusal;
+    use crate::stages::Encoded;
+
+    fn refused(topic: &str, error: ClientError) -> Outcome {
+        let record = Encoded { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
+        Outcome { records: vec![Some(record)], written: vec![None], refusals: vec![Refusal { index: 0, partition: None, error }] }
+    }
+
+    #[test]
+    fn the_error_names_the_topic_that_has_refused_and_only_a_bad_record_is_one_of_data() {
+        for (code, is_of_data) in [(ErrorCode::MessageTooLarge, true), (ErrorCode::TopicAuthorizationFailed, false)] {
+            let bystander = refused("good", TransactionError::Abortable(Box::new(code.into())).into());
+            let outcomes = [bystander, refused("narrow", code.into())];
+            let error = cause(&outcomes).unwrap();
+            assert!(error.to_string().starts_with("cannot write to narrow: "), "{error}");
+            assert_eq!((error.kind() == ErrorKind::Data, suspects(&outcomes).is_empty()), (is_of_data, is_of_data));
+            assert!(!cause(&outcomes[..1]).unwrap().to_string().contains("good"));
+        }
+    }
+
+    #[test]
+    fn only_a_list_that_has_describe_can_deny_writing() {
+        assert_eq!([0, 1 << 8, (1 << 8) | (1 << 4)].map(lacks_write), [false, true, false]);
+    }
+}

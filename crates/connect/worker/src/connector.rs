@@ -1,0 +1,99 @@
+//! Runs a connector, whose only work is to make the configs of its tasks.
+//!
+//! Source: `WorkerConnector`, `Worker.connectorTaskConfigs`, `AbstractHerder.reverseTransform`.
+
+use std::time::Duration;
+
+use ottla_connect_api::internal::Factory;
+use ottla_connect_api::{ConnectError, Connector, Properties, Result};
+use ottla_connect_core::config::ConnectorConfig;
+use ottla_connect_rest::bodies::TargetState;
+
+use super::control::Order;
+use super::run::Run;
+use super::status::RunState;
+
+const SHORTEST_REFRESH: Duration = Duration::from_millis(10);
+const TASK_LIMIT: &str = "connector.tasks.max";
+/// Each task has a copy of its connector's config, which every worker keeps.
+const MAX_TASK_CONFIGS_BYTES: usize = 64 << 20;
+
+/// Returns when the connector fails, or gets another order than to run.
+pub(super) async fn run(run: &Run, config: &ConnectorConfig) -> Result<()> {
+    tokio::select! {
+        biased;
+        _ = run.control.other_than(Order::Have(TargetState::Started)) => Ok(()),
+        result = divide_work(run, config) => result,
+    }
+}
+
+async fn divide_work(run: &Run, config: &ConnectorConfig) -> Result<()> {
+    let (mut connector, is_source): (Box<dyn Connector>, bool) = match &config.plugin.factory {
+        Factory::Source(make) => (make(), true),
+        Factory::Sink(make) => (make(), false),
+        _ => unreachable!("a connector is found by its type"),
+    };
+    let (own, context, max_tasks) = (config.own()?, run.context(config, is_source)?, config.values.count("tasks.max"));
+    let (limit, mut reported) = (config.worker.values().count(TASK_LIMIT), None);
+    let config_bytes: usize = run.connector_config.iter().map(|(key, value)| key.len() + value.len()).sum();
+    loop {
+        // Many connectors make as many configs as they may, and others need only a few of them.
+        match connector.task_configs(&own, &context, max_tasks.min(limit + 1)).await {
+            Ok(extras) if extras.len() > limit => {
+                return Err(ConnectError::config(format!(
+                    "it makes more than {limit} tasks; lower its tasks.max, or raise the worker's {TASK_LIMIT}"
+                )));
+            }
+            Ok(extras) if extras.len() * config_bytes > MAX_TASK_CONFIGS_BYTES => {
+                let limit = MAX_TASK_CONFIGS_BYTES >> 20;
+                return Err(ConnectError::config(format!(
+                    "the configs of its tasks would pass the limit of {limit} MiB; lower its tasks.max"
+                )));
+            }
+            Ok(extras) if extras.len() > max_tasks && config.values.boolean("tasks.max.enforce") => {
+                return Err(ConnectError::failed(format!(
+                    "The connector {} has generated {} tasks, which is greater than {max_tasks}, the maximum number of tasks it is \
+                     configured to create. Raise tasks.max, or set tasks.max.enforce=false",
+                    context.connector,
+                    extras.len()
+                )));
+            }
+            Ok(extras) => {
+                let configs: Vec<Properties> = extras.into_iter().map(|extras| task_config(run, config, extras)).collect();
+                run.reporter.enter(RunState::Running);
+                if reported.as_ref() != Some(&configs) {
+                    run.shared.listener.on_task_configs(&context.connector, configs.clone());
+                    reported = Some(configs);
+                }
+            }
+            Err(error) if reported.is_some() => run.reporter.warn(&format!("its tasks stay as they are for now: {error}")),
+            Err(error) => return Err(error),
+        }
+        let Some(interval) = connector.refresh_interval(&own) else { return Err(connector.raised_error(&own).await) };
+        if let Ok(error) = tokio::time::timeout(interval.max(SHORTEST_REFRESH), connector.raised_error(&own)).await {
+            return Err(error);
+        }
+    }
+}
+
+fn task_config(run: &Run, config: &ConnectorConfig, mut extras: Properties) -> Properties {
+    // A connector that has copied its config to a task has copied the secrets too.
+    extras.retain(|key, value| config.values.originals().get(key) != Some(value));
+    let mut properties = run.connector_config.clone();
+    properties.insert("task.class".to_owned(), task_class(config.plugin.class));
+    properties.extend(extras);
+    properties
+}
+
+/// Returns the class that the tasks of Java's connector have.
+fn task_class(connector: &str) -> String {
+    let (package, name) = connector.split_at(connector.rfind('.').map_or(0, |dot| dot + 1));
+    let stem = name.strip_suffix("Connector").unwrap_or(name);
+    match package {
+        _ if package.starts_with("io.debezium.") => format!("{connector}Task"),
+        "io.confluent.connect.jdbc." | "com.mongodb.kafka.connect." => {
+            format!("{package}{}.{stem}Task", if stem.ends_with("Sink") { "sink" } else { "source" })
+        }
+        _ => format!("{package}{stem}Task"),
+    }
+}

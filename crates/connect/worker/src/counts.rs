@@ -1,0 +1,33 @@
+//! What a task has done since it came to this worker. Its restarts after a failure reset nothing.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::progress::Progress;
+
+#[derive(Clone, Copy)]
+pub enum Count {
+    /// The records that a source has returned, or a sink has read.
+    Records,
+    /// The records of a source that the brokers have acknowledged.
+    Written,
+    Skipped,
+    DeadLetters,
+    Retries,
+    Failures,
+}
+
+#[derive(Default)]
+pub struct Counts {
+    sums: [AtomicU64; 6],
+    pub progress: Progress,
+}
+
+impl Counts {
+    pub(super) fn add(&self, count: Count, more: usize) {
+        self.sums[count as usize].fetch_add(more as u64, Ordering::Relaxed);
+    }
+
+    pub fn get(&self, count: Count) -> u64 {
+        self.sums[count as usize].load(Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,276 @@
+//! Writes a sink's bad records to its dead letter queue.
+//!
+//! Source: `DeadLetterQueueReporter`.
+//!
+//! Differs: if Java cannot write a dead letter, it logs that and loses the record. Here a letter that
+//! is too large gives way to one that says where the record is, and any other error fails the task.
+//! Java's letter has its record's time, so retention deletes that of an old record at once. Java also
+//! fails if the cluster has fewer brokers than the topic should have replicas.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::admin::{ConfigResource, NewTopic};
+use ottla_client::cluster::AutoCreate;
+use ottla_client::producer::Delivery;
+use ottla_client::{Admin, ClientError, ClientKind, ConsumerRecord, ErrorCode, Producer, ProducerRecord};
+use ottla_connect_api::internal::Discrepancy;
+use ottla_connect_api::{ConnectError, ErrorKind, Origin, RecordHeader, Result, TopicPartition};
+use ottla_connect_core::config::ConnectorConfig;
+use ottla_connect_core::storage::failure;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use tokio::time::timeout;
+
+use super::counts::Count;
+use super::errors::StageError;
+use super::ledger::TaskLedger;
+use super::reporter::Reporter;
+use super::run::Run;
+use super::status::TaskId;
+use super::topics::{connect_admin, create, is_missing};
+
+const MAX_UNCONFIRMED: usize = 1000;
+/// How long a letter may take before the task looks for the queue, and its status says so.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The limit of a new queue and of its producer. That of the sink's topics would not do, because a
+/// letter has more headers, and its record may have been compressed.
+const MAX_LETTER_BYTES: &str = "67108864";
+/// How far from the present a record's time may be to become that of its letter.
+const MAX_TIME_SHIFT_MS: u64 = 60_000;
+/// The most bytes of an error's message in a letter that has to be small.
+const SHORT_MESSAGE: usize = 200;
+/// How many of the first headers of [`Facts::headers`] say whose record it is, and where.
+const PLACE_HEADERS: usize = 4;
+const HEADERS: &str = "__connect.errors.";
+
+/// What a letter tells about its record.
+struct Facts {
+    origin: Origin,
+    timestamp: i64,
+    bytes: usize,
+    stage: &'static str,
+    class: &'static str,
+    exception: &'static str,
+    message: String,
+}
+
+impl Facts {
+    fn headers(&self, task: &TaskId) -> [RecordHeader; 10] {
+        let Facts { origin, exception, message, .. } = self;
+        [
+            header("topic", origin.partition.topic.clone()),
+            header("partition", origin.partition.partition.to_string()),
+            header("offset", origin.offset.to_string()),
+            header("connector.name", task.connector.clone()),
+            header("task.id", task.task.to_string()),
+            header("stage", self.stage.to_owned()),
+            header("class.name", self.class.to_owned()),
+            header("exception.class.name", (*exception).to_owned()),
+            header("exception.message", message.clone()),
+            header("exception.stacktrace", format!("{exception}: {message}\n")),
+        ]
+    }
+}
+
+fn header(name: &str, value: String) -> RecordHeader {
+    RecordHeader { key: format!("{HEADERS}{name}").into(), value: Some(value.into()) }
+}
+
+pub(super) struct DeadLetters {
+    topic: String,
+    producer: Producer,
+    task: TaskId,
+    has_context_headers: bool,
+    like_kafka: bool,
+    is_compacted: bool,
+    reporter: Arc<Reporter>,
+    /// `None` if the sink stops at a bad record, whose letter is then only a copy.
+    ledger: Option<Arc<TaskLedger>>,
+    unconfirmed: Vec<(Delivery, Facts)>,
+    pub(super) has_failed: bool,
+}
+
+impl DeadLetters {
+    /// Creates the topic, if the connector has a dead letter queue.
+    pub(super) async fn open(run: &Run, id: &TaskId, config: &ConnectorConfig) -> Result<Option<DeadLetters>> {
+        let Some(topic) = config.values.optional("errors.deadletterqueue.topic.name") else { return Ok(None) };
+        let admin = connect_admin(config, &run.client_id("dlq-adminclient")).await?;
+        let mut is_compacted = false;
+        if is_missing(&admin, topic).await? {
+            create_queue(&admin, topic, config.values.count("errors.deadletterqueue.topic.replication.factor")).await?;
+        } else {
+            is_compacted = compacts(&admin, topic).await;
+        }
+        admin.close();
+        let mut properties = config.clients().properties(ClientKind::Producer, &run.client_id("dlq-producer"))?;
+        for key in ["max.request.size", "buffer.memory"] {
+            properties.entry(key.to_owned()).or_insert_with(|| MAX_LETTER_BYTES.to_owned());
+        }
+        let client = config.clients().config_with(ClientKind::Producer, &properties)?;
+        Ok(Some(DeadLetters {
+            topic: topic.to_owned(),
+            producer: Producer::connect(&client).await.map_err(|error| failure("cannot connect to the brokers", &error))?,
+            task: id.clone(),
+            has_context_headers: config.values.boolean("errors.deadletterqueue.context.headers.enable"),
+            like_kafka: config.worker.like_kafka(),
+            is_compacted,
+            reporter: run.reporter.clone(),
+            ledger: (config.values.string("errors.tolerance") == "all").then(|| run.ledger.clone()),
+            unconfirmed: Vec::new(),
+            has_failed: false,
+        }))
+    }
+
+    pub(super) async fn send(&mut self, raw: &ConsumerRecord, failure: &StageError) -> Result<()> {
+        if self.unconfirmed.len() >= MAX_UNCONFIRMED {
+            self.confirm().await?;
+        }
+        let (key, value) = (raw.key.as_deref(), raw.value.as_deref());
+        let facts = Facts {
+            origin: Origin::new(TopicPartition::new(&*raw.topic, raw.partition), raw.offset),
+            timestamp: raw.timestamp,
+            bytes: key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len),
+            stage: failure.stage,
+            class: failure.class,
+            exception: failure.error.class(),
+            message: self.reporter.shown(&failure.error.to_string()),
+        };
+        let mut headers = raw.headers.clone();
+        if self.has_context_headers {
+            headers.extend(facts.headers(&self.task));
+        }
+        let mut timestamp = Some(raw.timestamp).filter(|timestamp| *timestamp >= 0);
+        if !self.like_kafka
+            && let Some(own) = timestamp.take_if(|own| !may_date_letter(*own, raw))
+        {
+            headers.push(header("timestamp", own.to_string()));
+        }
+        if self.is_compacted {
+            let problem = format!("{} is compacted, so a dead letter erases the earlier one of its key", self.topic);
+            self.enter(
+                "compacted-dead-letters",
+                &facts,
+                problem,
+                format!("set cleanup.policy=delete for {}, and restart the sink", self.topic),
+            );
+        }
+        let sent =
+            self.producer.send(ProducerRecord { topic: &self.topic, partition: None, timestamp, key, value, headers: &headers }).await;
+        match sent {
+            Ok(delivery) => self.unconfirmed.push((delivery, facts)),
+            Err(error) => self.substitute(facts, &error).await?,
+        }
+        self.reporter.counts.add(Count::DeadLetters, 1);
+        Ok(())
+    }
+
+    /// Waits until the brokers have all dead letters. After an error, nothing may be committed.
+    pub(super) async fn confirm(&mut self) -> Result<()> {
+        for (delivery, facts) in std::mem::take(&mut self.unconfirmed) {
+            if let Err(error) = self.arrival(delivery).await {
+                self.substitute(facts, &error).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for a letter. The producer would wait for ever if the queue has been deleted, which only
+    /// a new task creates again.
+    async fn arrival(&self, delivery: Delivery) -> Result<(), ClientError> {
+        let (mut delivered, cluster) = (std::pin::pin!(delivery.wait()), self.producer.cluster());
+        loop {
+            if let Ok(result) = timeout(PATIENCE, &mut delivered).await {
+                return result.map(drop);
+            }
+            self.reporter.warn(&format!("it waits until the brokers take a dead letter in {}", self.topic));
+            cluster.expire_topic(&self.topic);
+            let found = timeout(PATIENCE, cluster.topic(&self.topic, AutoCreate::Never)).await;
+            if let Ok(Err(error)) = found
+                && error.is(ErrorCode::UnknownTopicOrPartition)
+            {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Replaces a letter that is too large with one that has only the facts, or else only its
+    /// record's place. All facts may take more room than a small record.
+    async fn substitute(&mut self, mut facts: Facts, error: &ClientError) -> Result<()> {
+        if !is_too_large(error) {
+            return Err(self.unwritten(error));
+        }
+        facts.message.truncate(facts.message.floor_char_boundary(SHORT_MESSAGE));
+        let mut headers = Vec::from(facts.headers(&self.task));
+        let place = headers[..PLACE_HEADERS].to_vec();
+        headers.push(header("timestamp", facts.timestamp.to_string()));
+        let mut written = self.write_small(&facts, headers).await;
+        if written.as_ref().is_err_and(is_too_large) {
+            written = self.write_small(&facts, place).await;
+        }
+        written.map_err(|error| self.unwritten(&error))?;
+        let problem = format!("a bad record is too large for {}, so its letter only says where it is", self.topic);
+        let cure = format!(
+            "read it there before retention deletes it; raise max.message.bytes of {}, and producer.override.max.request.size if it is set",
+            self.topic
+        );
+        self.enter("dead-letter-without-record", &facts, problem, cure);
+        Ok(())
+    }
+
+    async fn write_small(&self, facts: &Facts, mut headers: Vec<RecordHeader>) -> Result<(), ClientError> {
+        headers.push(header("omitted.bytes", facts.bytes.to_string()));
+        // A compacted queue takes no letter without a key.
+        let key = format!("{}@{}", facts.origin.partition, facts.origin.offset);
+        let letter = ProducerRecord { topic: &self.topic, key: Some(key.as_bytes()), headers: &headers, ..ProducerRecord::default() };
+        let delivery = self.producer.send(letter).await?;
+        self.arrival(delivery).await
+    }
+
+    fn enter(&self, kind: &'static str, facts: &Facts, problem: String, cure: String) {
+        if let Some(ledger) = &self.ledger {
+            ledger.record(&Discrepancy::new(kind, &facts.origin.partition.topic, problem, cure), Some(&facts.origin));
+        }
+    }
+
+    fn unwritten(&mut self, error: &ClientError) -> ConnectError {
+        self.has_failed = true;
+        ConnectError::failed(format!("cannot write a bad record to the dead letter queue {}, so it stays unread: {error}", self.topic))
+    }
+}
+
+fn is_too_large(error: &ClientError) -> bool {
+    matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge))
+}
+
+/// Returns whether a letter can have its record's time. The queue's retention counts from that, and
+/// the queue may refuse one in the future. A record that is a letter itself may name another time.
+fn may_date_letter(timestamp: i64, raw: &ConsumerRecord) -> bool {
+    let names_time = |header: &RecordHeader| header.key.strip_prefix(HEADERS.as_bytes()) == Some(b"timestamp".as_slice());
+    timestamp.abs_diff(SystemClock::new().now_ms()) <= MAX_TIME_SHIFT_MS && !raw.headers.iter().any(names_time)
+}
+
+async fn create_queue(admin: &Admin, topic: &str, wanted_replicas: usize) -> Result<()> {
+    let replicas = wanted_replicas.min(admin.cluster().metadata().brokers.len().max(1));
+    if replicas < wanted_replicas {
+        tracing::warn!(
+            "the topic {topic} gets the replication factor {replicas}, not {wanted_replicas}, because there are no more brokers"
+        );
+    }
+    let replication_factor = Some(replicas as i16).filter(|replicas| *replicas > 0);
+    let plain = || NewTopic { name: topic.to_owned(), num_partitions: Some(1), replication_factor, ..NewTopic::default() };
+    let configs = [("cleanup.policy", "delete"), ("max.message.bytes", MAX_LETTER_BYTES)];
+    let configs = BTreeMap::from(configs.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    match create(admin, NewTopic { configs, ..plain() }).await {
+        // A hosted cluster may forbid so large a limit.
+        Err(error) if error.kind() != ErrorKind::Retriable => create(admin, plain()).await,
+        created => created,
+    }
+}
+
+/// A user who may write to the queue need not be allowed to read its config.
+async fn compacts(admin: &Admin, topic: &str) -> bool {
+    let described = admin.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await;
+    let mut entries = described.into_values().flatten().flatten();
+    entries.any(|entry| entry.name == "cleanup.policy" && entry.value.is_some_and(|policy| policy.contains("compact")))
+}

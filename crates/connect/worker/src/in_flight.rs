@@ -1,0 +1,157 @@
+//! The batches of a source that the brokers have not acknowledged yet, in the order of their polls.
+//!
+//! Source: `SubmittedRecords`.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::time::{Duration, Instant};
+
+use ottla_client::ClientError;
+use ottla_client::producer::Delivery;
+use ottla_connect_api::{Offsets, Written};
+use ottla_wire::internal::SharedSort;
+
+use super::stages::Encoded;
+
+/// The bytes in flight from which on a task is not polled.
+const MAX_BYTES: usize = 4 << 20;
+/// What a record and a batch count besides their bytes.
+const RECORD_BYTES: usize = 64;
+const BATCH_BYTES: usize = 4096;
+
+/// A record that the brokers do not have.
+pub(super) struct Refusal {
+    /// Its place in its batch.
+    pub(super) index: usize,
+    /// `None` if the producer has not taken it.
+    pub(super) partition: Option<i32>,
+    pub(super) error: ClientError,
+}
+
+/// Records that were handed to the producer. One that was filtered or skipped is `None`.
+pub(super) struct Sent {
+    pub(super) records: Vec<Option<Encoded>>,
+    pub(super) deliveries: Vec<Option<Delivery>>,
+    pub(super) refusals: Vec<Refusal>,
+    pub(super) bytes: usize,
+}
+
+/// What has become of the records of a [`Sent`].
+pub(super) struct Outcome {
+    pub(super) records: Vec<Option<Encoded>>,
+    pub(super) written: Vec<Option<Written>>,
+    /// In the order of their records.
+    pub(super) refusals: Vec<Refusal>,
+}
+
+impl Sent {
+    pub(super) async fn outcome(self) -> Outcome {
+        let Sent { records, deliveries, mut refusals, .. } = self;
+        let mut written = Vec::with_capacity(deliveries.len());
+        for (index, delivery) in deliveries.into_iter().enumerate() {
+            let mut place = None;
+            if let Some(delivery) = delivery {
+                let partition = delivery.partition();
+                match delivery.wait().await {
+                    Ok(stored) => place = stored.offset.map(|offset| Written { partition, offset }),
+                    Err(error) => refusals.push(Refusal { index, partition: Some(partition), error }),
+                }
+            }
+            written.push(place);
+        }
+        refusals.shared_sort_by_key(|refusal| refusal.index);
+        Outcome { records, written, refusals }
+    }
+}
+
+impl Outcome {
+    pub(super) fn topic_of(&self, refusal: &Refusal) -> &str {
+        self.records[refusal.index].as_ref().map_or("", |record| &*record.topic)
+    }
+}
+
+/// The results of a batch.
+pub(super) struct Acknowledged {
+    pub(super) outcome: Outcome,
+    pub(super) offsets: Offsets,
+    /// The time of its last record.
+    pub(super) record_ms: Option<i64>,
+}
+
+struct Batch {
+    results: Pin<Box<dyn Future<Output = Acknowledged> + Send>>,
+    bytes: usize,
+    /// When it was sent, or last found late.
+    since: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct InFlight {
+    batches: VecDeque<Batch>,
+    bytes: usize,
+}
+
+impl InFlight {
+    pub(super) fn push(&mut self, sent: Sent, offsets: Offsets, record_ms: Option<i64>) {
+        let bytes = sent.bytes + sent.records.len() * RECORD_BYTES + BATCH_BYTES;
+        self.bytes += bytes;
+        let results = async move { Acknowledged { outcome: sent.outcome().await, offsets, record_ms } };
+        self.batches.push_back(Batch { results: Box::pin(results), bytes, since: Instant::now() });
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= MAX_BYTES
+    }
+
+    /// Returns whether the oldest batch has waited so long, once for each such time.
+    pub(super) fn is_late(&mut self, patience: Duration) -> bool {
+        let Some(oldest) = self.batches.front_mut().filter(|oldest| oldest.since.elapsed() >= patience) else { return false };
+        oldest.since = Instant::now();
+        true
+    }
+
+    /// Waits for the oldest batch, if there is one. Dropping the future loses nothing.
+    pub(super) async fn next(&mut self) -> Option<Acknowledged> {
+        let oldest = self.batches.front_mut()?;
+        let acknowledged = oldest.results.as_mut().await;
+        self.bytes -= oldest.bytes;
+        self.batches.pop_front();
+        Some(acknowledged)
+    }
+}
+
+/// Where the records of a batch are, while its transaction is open. Records that follow each other
+/// in a partition take one entry, because a snapshot may be one transaction.
+pub(super) struct Runs(Vec<(Option<Written>, u32)>);
+
+impl Runs {
+    pub(super) fn new(written: &[Option<Written>]) -> Runs {
+        let runs = written.chunk_by(|one, next| advanced(*one, 1) == *next);
+        Runs(runs.map(|run| (run[0], run.len() as u32)).collect())
+    }
+
+    pub(super) fn written(&self) -> Vec<Option<Written>> {
+        self.0.iter().flat_map(|(first, count)| (0..*count).map(|steps| advanced(*first, steps))).collect()
+    }
+}
+
+fn advanced(written: Option<Written>, steps: u32) -> Option<Written> {
+    written.map(|written| Written { offset: written.offset + i64::from(steps), ..written })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runs_keep_each_place() {
+        let at = |partition, offset| Some(Written { partition, offset });
+        let written = [at(0, 5), at(0, 6), None, None, at(0, 7), at(1, 8), at(1, 9), at(1, 11)];
+        let runs = Runs::new(&written);
+        assert_eq!((runs.0.len(), runs.written()), (5, written.to_vec()));
+    }
+}

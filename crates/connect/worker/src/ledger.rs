@@ -1,0 +1,280 @@
+//! Takes what one connector or task tells its ledger and of its snapshots, and has it stored.
+//!
+//! It holds only what the store lacks, and adds that to the stored entry. So a user who clears the
+//! ledger through another worker does not get the old counts back.
+//!
+//! Invariant: a new entry is stored before an offset that lies after its record, unless the store
+//! is away. A crash may lose the counts of the last seconds, and a replay counts records again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ottla_connect_api::ErrorKind;
+use ottla_connect_api::internal::{Discrepancy, Ledger, SnapshotProgress, SnapshotRequest, Snapshots};
+use ottla_connect_core::storage::{Entry, EntryKey, Sighting, Snapshot, SnapshotState, StatusRecord, StatusStore};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::inert;
+use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use super::reporter::{Reporter, Subject};
+
+/// The most entries of a task that name their tables. Further ones are counted by their kinds.
+const MAX_ENTRIES: usize = 1000;
+const MAX_NAME: usize = 1000;
+const OTHER_TABLES: &str = "(other tables)";
+/// The snapshots of a connector that stay in its status after their end.
+const KEPT_SNAPSHOTS: usize = 100;
+/// The time between two writes that only raise counts.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// How long a commit waits for the store. Records must go on flowing while it is away.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+struct Unstored {
+    entries: BTreeMap<EntryKey, Entry>,
+    snapshots: BTreeMap<String, Snapshot>,
+}
+
+#[derive(Default)]
+struct State {
+    unstored: Unstored,
+    /// The entries that this task has made or has found stored, and whether it has warned of each.
+    known: BTreeMap<EntryKey, bool>,
+    /// The snapshots that have ended, which the store may not know yet.
+    ended: BTreeSet<String>,
+    is_writing: bool,
+    /// The number of writes that have begun.
+    writes: u64,
+    /// The write that the next commit waits for.
+    awaited: u64,
+}
+
+pub(super) struct TaskLedger {
+    this: Weak<TaskLedger>,
+    reporter: Arc<Reporter>,
+    /// `None` with `KAFKA_CLI_COMPAT=4.3`, which leaves only the warnings in the log.
+    statuses: Option<Arc<StatusStore>>,
+    /// A plugin may call from a thread of its own.
+    runtime: Handle,
+    state: Mutex<State>,
+    urgent: Notify,
+    /// The number of the last write that has ended.
+    written: watch::Sender<u64>,
+}
+
+impl TaskLedger {
+    pub(super) fn new(reporter: Arc<Reporter>, statuses: Option<Arc<StatusStore>>) -> Arc<TaskLedger> {
+        let mut state = State::default();
+        if let Some(stored) = statuses.as_ref().map(|statuses| statuses.read()) {
+            let keys = stored.ledgers.get(reporter.subject.connector()).into_iter().flat_map(BTreeMap::keys);
+            state.known = keys.filter(|key| key.task == task_of(&reporter.subject)).map(|key| (key.clone(), false)).collect();
+        }
+        let (runtime, state, (urgent, written)) = (Handle::current(), Mutex::new(state), Default::default());
+        Arc::new_cyclic(|this| TaskLedger { this: this.clone(), reporter, statuses, runtime, state, urgent, written })
+    }
+
+    fn connector(&self) -> &str {
+        self.reporter.subject.connector()
+    }
+
+    /// Counts a case, also one of a record that has no offset.
+    pub(super) fn record(&self, discrepancy: &Discrepancy, offset: Option<&dyn Display>) {
+        self.add_aloud(discrepancy, 1, offset);
+    }
+
+    /// Warns if the entry is new to this task.
+    fn add_aloud(&self, discrepancy: &Discrepancy, count: u64, offset: Option<&dyn Display>) {
+        if self.add(discrepancy, count, offset) {
+            self.reporter.warn(&discrepancy.to_string());
+        }
+    }
+
+    /// Counts a record that `errors.tolerance` has skipped, of which the caller warns.
+    pub(super) fn record_skipped(&self, topic: &str, cure: String, offset: Option<&dyn Display>) {
+        let problem = "errors.tolerance=all has skipped a record";
+        self.add(&Discrepancy::new("skipped-record", topic, problem, cure), 1, offset);
+    }
+
+    /// Returns whether the task has yet to warn of this entry.
+    fn add(&self, discrepancy: &Discrepancy, count: u64, offset: Option<&dyn Display>) -> bool {
+        let Discrepancy { kind, table, column, problem, cure } = discrepancy;
+        let mut key = EntryKey {
+            table: cut(table),
+            column: column.as_deref().map(cut),
+            kind: (*kind).to_owned(),
+            task: task_of(&self.reporter.subject),
+        };
+        let sighting = Sighting { offset: offset.map(ToString::to_string), timestamp: SystemClock::new().now_ms() };
+        let mut state = self.state.lock();
+        if state.known.len() >= MAX_ENTRIES && !state.known.contains_key(&key) {
+            (key.table, key.column) = (OTHER_TABLES.to_owned(), None);
+        }
+        if let Some(entry) = state.unstored.entries.get_mut(&key).filter(|entry| entry.count > 0 || count == 0) {
+            if count > 0 {
+                (entry.count, entry.last) = (entry.count + count, sighting);
+            }
+            return false;
+        }
+        let is_first = state.known.insert(key.clone(), true) != Some(true);
+        if let Some(statuses) = &self.statuses {
+            let is_stored = statuses.read().ledgers.get(self.connector()).is_some_and(|ledger| ledger.contains_key(&key));
+            let (problem, cure) = (self.reporter.shown(problem), self.reporter.shown(cure));
+            state.unstored.entries.insert(key, Entry { problem, cure, count, first: sighting.clone(), last: sighting });
+            self.write_soon(&mut state, !is_stored);
+        }
+        is_first
+    }
+
+    fn write_soon(&self, state: &mut State, is_urgent: bool) {
+        if is_urgent {
+            state.awaited = state.writes + 1;
+            self.urgent.notify_one();
+        }
+        if let Some(this) = self.this.upgrade().filter(|_| !std::mem::replace(&mut state.is_writing, true)) {
+            self.runtime.spawn(this.keep_writing());
+        }
+    }
+
+    /// Waits until the new entries are stored. It precedes each commit of offsets.
+    pub(super) async fn settle(&self) {
+        let awaited = std::mem::take(&mut self.state.lock().awaited);
+        if awaited > *self.written.borrow() {
+            let _ = timeout(PATIENCE, self.written.subscribe().wait_for(|written| *written >= awaited)).await;
+        }
+    }
+
+    /// Stores the last counts too.
+    pub(super) async fn flush(&self) {
+        {
+            let mut state = self.state.lock();
+            if state.is_writing {
+                self.write_soon(&mut state, true);
+            }
+        }
+        self.settle().await;
+    }
+
+    async fn keep_writing(self: Arc<TaskLedger>) {
+        let Some(statuses) = &self.statuses else { return };
+        loop {
+            let _ = timeout(INTERVAL, self.urgent.notified()).await;
+            let (unstored, number) = {
+                let mut state = self.state.lock();
+                state.writes += 1;
+                state.is_writing = !(state.unstored.entries.is_empty() && state.unstored.snapshots.is_empty());
+                (state.is_writing.then(|| std::mem::take(&mut state.unstored)), state.writes)
+            };
+            if let Some(unstored) = unstored.as_ref() {
+                self.write(statuses, self.records(statuses, unstored)).await;
+            }
+            self.written.send_modify(|written| *written = number.max(*written));
+            if unstored.is_none() {
+                return;
+            }
+        }
+    }
+
+    /// The records hold sums, so another try after a lost answer counts nothing twice.
+    async fn write(&self, statuses: &StatusStore, records: Vec<StatusRecord>) {
+        let mut has_warned = false;
+        while let Err(error) = statuses.store(&records).await {
+            if !std::mem::replace(&mut has_warned, true) {
+                self.reporter.warn(&format!("cannot store its ledger: {error}"));
+            }
+            if error.kind() != ErrorKind::Retriable {
+                return;
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Returns the records that add what is new to what is stored.
+    fn records(&self, statuses: &StatusStore, unstored: &Unstored) -> Vec<StatusRecord> {
+        let (stored, connector, mut records) = (statuses.read(), self.connector(), Vec::new());
+        for (key, entry) in &unstored.entries {
+            let old = stored.ledgers.get(connector).and_then(|ledger| ledger.get(key));
+            let mut sum = old.unwrap_or(entry).clone();
+            if old.is_some() {
+                sum.add(entry.clone());
+            }
+            if old != Some(&sum) {
+                records.push(StatusRecord::Entry(connector.to_owned(), key.clone(), Some(sum)));
+            }
+        }
+        let of_snapshot = |id: &String, snapshot| StatusRecord::Snapshot(connector.to_owned(), id.clone(), snapshot);
+        let snapshots = stored.snapshots.get(connector);
+        for (id, snapshot) in &unstored.snapshots {
+            let old = snapshots.and_then(|all| all.get(id));
+            let next = match old {
+                // Compaction keeps the last record, which may be one of progress until this one.
+                Some(old) if old.state == SnapshotState::Cancelled => Snapshot { rows: old.rows.max(snapshot.rows), ..old.clone() },
+                _ => Snapshot { is_signal: old.is_none_or(|old| old.is_signal), ..snapshot.clone() },
+            };
+            records.push(of_snapshot(id, Some(next)));
+        }
+        let is_over = |(id, snapshot): &(&String, &Snapshot)| snapshot.state.has_ended() && !unstored.snapshots.contains_key(*id);
+        let mut ended: Vec<_> = snapshots.into_iter().flatten().filter(is_over).collect();
+        ended.shared_sort_by_key(|(_, snapshot)| std::cmp::Reverse(snapshot.timestamp));
+        records.extend(ended.iter().skip(KEPT_SNAPSHOTS).map(|(id, _)| of_snapshot(id, None)));
+        records
+    }
+}
+
+/// A record's schema may name a field by any text, and the name has to fit into a record's key.
+fn cut(name: &str) -> String {
+    name[..name.floor_char_boundary(MAX_NAME)].to_owned()
+}
+
+fn task_of(subject: &Subject) -> Option<u32> {
+    if let Subject::Task(id) = subject { Some(id.task) } else { None }
+}
+
+impl Ledger for TaskLedger {
+    fn enter(&self, discrepancy: &Discrepancy, offset: Option<&dyn Display>) {
+        self.add_aloud(discrepancy, u64::from(offset.is_some()), offset);
+    }
+}
+
+impl Snapshots for TaskLedger {
+    fn requests(&self) -> Vec<SnapshotRequest> {
+        let Some(statuses) = &self.statuses else { return Vec::new() };
+        let (state, stored) = (self.state.lock(), statuses.read());
+        let all = stored.snapshots.get(self.connector()).into_iter().flatten();
+        let open = all.filter(|(id, snapshot)| !snapshot.is_signal && !snapshot.state.has_ended() && !state.ended.contains(*id));
+        open.map(|(id, snapshot)| SnapshotRequest { id: id.clone(), table: snapshot.table.clone() }).collect()
+    }
+
+    fn cancelled(&self) -> Vec<String> {
+        let Some(stored) = self.statuses.as_ref().map(|statuses| statuses.read()) else { return Vec::new() };
+        let all = stored.snapshots.get(self.connector()).into_iter().flatten();
+        all.filter(|(_, snapshot)| snapshot.state == SnapshotState::Cancelled).map(|(id, _)| id.clone()).collect()
+    }
+
+    fn report(&self, request: &SnapshotRequest, progress: SnapshotProgress) {
+        let (table, timestamp) = (request.table.clone(), SystemClock::new().now_ms());
+        let is_cancelled = self.statuses.as_ref().is_some_and(|statuses| statuses.read().is_cancelled(self.connector(), &request.id));
+        let (next, rows, error) = match progress {
+            SnapshotProgress::Failed(_) if is_cancelled => (SnapshotState::Cancelled, 0, None),
+            SnapshotProgress::Running(rows) => (SnapshotState::Running, rows, None),
+            SnapshotProgress::Done(rows) => (SnapshotState::Done, rows, None),
+            SnapshotProgress::Failed(error) => {
+                self.reporter.warn(&format!("cannot read {} again: {error}", inert::line(&table)));
+                (SnapshotState::Failed, 0, Some(self.reporter.shown(&error)))
+            }
+        };
+        let Some(statuses) = &self.statuses else { return };
+        let mut state = self.state.lock();
+        let stored = statuses.read().snapshots.get(self.connector()).and_then(|all| Some(all.get(&request.id)?.state));
+        if next.has_ended() {
+            state.ended.insert(request.id.clone());
+        }
+        state.unstored.snapshots.insert(request.id.clone(), Snapshot { table, state: next, rows, error, timestamp, is_signal: false });
+        self.write_soon(&mut state, stored != Some(next));
+    }
+}

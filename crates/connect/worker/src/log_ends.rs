@@ -1,0 +1,53 @@
+//! Asks the brokers where the partitions of a sink end, so that its lag grows also while it is paused
+//! or stuck. Its consumer learns the ends only when it fetches.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client::{Admin, Consumer};
+use ottla_wire::internal::Collect;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use super::counts::Counts;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The interval while the task has no partitions, or their ends are unknown.
+const FIRST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Asks until it is dropped.
+pub(super) struct LogEnds(JoinHandle<()>);
+
+impl LogEnds {
+    pub(super) fn watch(consumer: Arc<Consumer>, counts: Arc<Counts>) -> LogEnds {
+        LogEnds(tokio::spawn(async move {
+            loop {
+                let are_known = look_up(&consumer, &counts).await;
+                sleep(if are_known { INTERVAL } else { FIRST_INTERVAL }).await;
+            }
+        }))
+    }
+}
+
+impl Drop for LogEnds {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+async fn look_up(consumer: &Consumer, counts: &Counts) -> bool {
+    let specs: BTreeMap<_, _> =
+        counts.progress.lock().partitions.keys().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect_map();
+    if specs.is_empty() {
+        return false;
+    }
+    let admin = Admin::new(consumer.cluster().until(Instant::now() + INTERVAL));
+    // The records that wait behind an open transaction are lag too.
+    let ends = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
+    for (partition, extent) in &mut counts.progress.lock().partitions {
+        extent.end = ends.get(partition).and_then(|end| end.as_ref().ok()).map(|end| end.offset);
+    }
+    ends.values().any(Result::is_ok)
+}

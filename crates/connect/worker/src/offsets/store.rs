@@ -1,0 +1,233 @@
+//! The offsets of sources: in the worker's file or topic, and in a topic of a connector's own.
+//!
+//! A connector with its own topic starts from the worker's offsets where it has none. The worker's
+//! topic gets a copy of each offset, so that the connector can go back to it.
+//!
+//! Source: `KafkaOffsetBackingStore`, `ConnectorOffsetBackingStore`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::{ClientKind, ConsumerRecord};
+use ottla_connect_api::{ConnectError, Offsets, Result};
+use ottla_connect_core::config::{ConnectorConfig, Mode, WorkerConfig};
+use ottla_connect_core::storage::{Entries, InternalTopic, LogClients, MapFile, TopicLog};
+use ottla_wire::internal::sync::Mutex;
+use tokio::time::timeout;
+
+use super::records::{Change, OffsetChanges, Stored, parse_key};
+
+/// How long a read, or a user's change, may take. A read waits for open transactions, which end
+/// after a minute unless a connector has another time limit.
+const LIMIT: Duration = Duration::from_secs(80);
+
+/// The entries of each connector.
+type Table = Arc<Mutex<HashMap<String, Entries>>>;
+
+/// The partition and the timestamp of the last record of each key.
+#[derive(Default)]
+struct Places(HashMap<Vec<u8>, (i32, i64)>);
+
+impl Places {
+    /// A key moves when its topic gets more partitions. Only the timestamps then order its records.
+    ///
+    /// Differs: Java takes the one that it happens to read last.
+    fn is_newest(&mut self, key: &[u8], partition: i32, timestamp: i64) -> bool {
+        match self.0.get_mut(key) {
+            Some(last) if last.0 != partition && last.1 > timestamp => return false,
+            Some(last) => *last = (partition, timestamp),
+            None => _ = self.0.insert(key.to_vec(), (partition, timestamp)),
+        }
+        true
+    }
+}
+
+enum Backing {
+    File(MapFile),
+    Topic { name: String, log: Box<TopicLog>, table: Table },
+}
+
+impl Backing {
+    async fn topic(topic: &InternalTopic, clients: &LogClients) -> Result<Backing> {
+        let table = Table::default();
+        let (shared, mut places) = (table.clone(), Places::default());
+        let apply = move |records: &[ConsumerRecord]| {
+            let mut table = shared.lock();
+            for record in records {
+                let Some((key, (connector, _))) = record.key.as_deref().and_then(|key| Some((key, parse_key(key)?))) else { continue };
+                if !places.is_newest(key, record.partition, record.timestamp) {
+                    continue;
+                }
+                let entries = table.entry(connector).or_default();
+                match &record.value {
+                    Some(value) => entries.insert(key.to_vec(), value.to_vec()),
+                    None => entries.remove(key),
+                };
+            }
+        };
+        Ok(Backing::Topic { name: topic.name.clone(), log: Box::new(TopicLog::open(topic, clients, Box::new(apply)).await?), table })
+    }
+
+    /// Returns at least the entries of this connector.
+    async fn read(&self, connector: &str) -> Result<Entries> {
+        match self {
+            Backing::File(file) => file.read().await,
+            Backing::Topic { name, log, table } => {
+                let reason = "the brokers are away, or a transaction in it is still open";
+                timeout(LIMIT, log.read_to_end()).await.map_err(|_| ConnectError::retriable(format!("cannot read {name}: {reason}")))??;
+                Ok(table.lock().get(connector).cloned().unwrap_or_default())
+            }
+        }
+    }
+
+    async fn write(&self, changes: Vec<Change>, limit: Duration) -> Result<()> {
+        match self {
+            // A write that was given up could still land, and after a later one.
+            Backing::File(file) => file.write(changes).await,
+            Backing::Topic { name, log, .. } => {
+                let late = || format!("the brokers have not acknowledged a write to {name} within {} ms", limit.as_millis());
+                timeout(limit, log.write(&changes)).await.map_err(|_| ConnectError::retriable(late()))?
+            }
+        }
+    }
+}
+
+/// The worker's own store.
+pub(crate) struct OffsetStore(Backing);
+
+impl OffsetStore {
+    pub(crate) async fn open(config: &WorkerConfig) -> Result<OffsetStore> {
+        if config.mode() == Mode::Standalone {
+            let file = MapFile::of_offsets(config.values().string("offset.storage.file.filename"));
+            file.read().await?;
+            return Ok(OffsetStore(Backing::File(file)));
+        }
+        let client = |kind| {
+            let mut properties = config.client_properties(kind);
+            properties.insert("client.id".to_owned(), format!("{}-offsets", config.values().string("group.id")));
+            properties
+        };
+        let clients = LogClients {
+            admin: client(ClientKind::Admin),
+            consumer: client(ClientKind::Consumer),
+            producer: Some(client(ClientKind::Producer)),
+        };
+        Backing::topic(&config.internal_topic("offset"), &clients).await.map(OffsetStore)
+    }
+
+    /// Leaves out a connector's own topic, and so needs no config.
+    pub(crate) async fn by_name(&self, connector: &str) -> Result<Offsets> {
+        let mut stored = Stored::default();
+        stored.add(connector, self.0.read(connector).await?);
+        stored.offsets()
+    }
+
+    /// Returns the stores of a source, and creates its own topic if it has one.
+    pub(crate) async fn of(&self, config: &ConnectorConfig, client_id: &str) -> Result<ConnectorOffsets<'_>> {
+        let mut own = None;
+        if let Backing::Topic { name, .. } = &self.0 {
+            let (clients, named) = (config.clients().of_offsets(client_id)?, config.values.optional("offsets.storage.topic"));
+            let is_elsewhere = clients.admin.get("bootstrap.servers") != config.worker.values().originals().get("bootstrap.servers");
+            // A transaction cannot span two clusters, so the offsets go where the records go.
+            if named.is_some_and(|own| own != name) || (is_elsewhere && (named.is_some() || config.worker.exactly_once())) {
+                let name = named.unwrap_or(name).to_owned();
+                let topic = InternalTopic { name, key: "offsets.storage.topic", ..config.worker.internal_topic("offset") };
+                own = Some(Backing::topic(&topic, &clients).await?);
+            }
+        }
+        let (connector, write_limit) = (config.values.string("name").to_owned(), config.worker.values().millis("offset.flush.timeout.ms"));
+        Ok(ConnectorOffsets { connector, of_worker: &self.0, own, stored: Stored::default(), write_limit })
+    }
+}
+
+/// The stores of one connector.
+pub(crate) struct ConnectorOffsets<'a> {
+    connector: String,
+    of_worker: &'a Backing,
+    own: Option<Backing>,
+    /// What the last read has found.
+    stored: Stored,
+    write_limit: Duration,
+}
+
+impl ConnectorOffsets<'_> {
+    fn primary(&self) -> &Backing {
+        self.own.as_ref().unwrap_or(self.of_worker)
+    }
+
+    /// Returns the topic that counts and its number of partitions, unless the offsets are in a file.
+    pub(crate) fn topic(&self) -> Option<(&str, usize)> {
+        if let Backing::Topic { name, log, .. } = self.primary() { Some((name, log.partition_count())) } else { None }
+    }
+
+    async fn load(&mut self) -> Result<()> {
+        let mut stored = Stored::default();
+        stored.add(&self.connector, self.of_worker.read(&self.connector).await?);
+        if let Some(own) = &self.own {
+            stored.add(&self.connector, own.read(&self.connector).await?);
+        }
+        self.stored = stored;
+        Ok(())
+    }
+
+    pub(crate) async fn read(&mut self) -> Result<Offsets> {
+        self.load().await?;
+        self.stored.offsets()
+    }
+
+    /// Fails if the file cannot be written, before a task writes records that it would write again.
+    pub(crate) async fn check_writable(&self) -> Result<()> {
+        if let Backing::File(file) = self.primary() { file.write(Vec::new()).await } else { Ok(()) }
+    }
+
+    pub(crate) fn records(&self, offsets: &Offsets) -> Vec<Change> {
+        let mut changes = Vec::new();
+        offsets.iter().for_each(|(partition, offset)| self.stored.change(&self.connector, partition, Some(offset), &mut changes));
+        changes
+    }
+
+    pub(crate) async fn write(&self, offsets: &Offsets) -> Result<()> {
+        self.primary().write(self.records(offsets), self.write_limit).await
+    }
+
+    /// Copies offsets that the connector's own topic has, unless that is the worker's under another
+    /// address. Nothing fences a copy, so a zombie's would there replace its successor's offset.
+    ///
+    /// Differs: Java compares the addresses, and then makes such copies.
+    pub(crate) async fn copy_to_worker(&self, offsets: &Offsets) -> Result<()> {
+        match (&self.own, self.of_worker) {
+            (Some(Backing::Topic { log: own, .. }), Backing::Topic { log, .. }) if !own.is_same_topic(log) => {
+                self.of_worker.write(self.records(offsets), self.write_limit).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads the stores, and returns a user's changes or, for a reset, the removal of all offsets.
+    pub(crate) async fn plan(&mut self, changes: Option<OffsetChanges>) -> Result<OffsetChanges> {
+        self.load().await?;
+        Ok(changes.unwrap_or_else(|| self.stored.partitions().map(|partition| (partition.clone(), None)).collect()))
+    }
+
+    pub(crate) async fn modify(&self, offsets: &OffsetChanges) -> Result<()> {
+        let mut changes = Vec::new();
+        offsets.iter().for_each(|(partition, offset)| self.stored.change(&self.connector, partition, offset.as_ref(), &mut changes));
+        // The worker's store comes first. Otherwise a failure in between would bring back its copy
+        // of an offset that the connector's topic has lost.
+        self.of_worker.write(changes.clone(), LIMIT).await?;
+        if let Some(own) = &self.own { own.write(changes, LIMIT).await } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timestamps_order_the_records_of_a_key_only_across_partitions() {
+        let mut places = Places::default();
+        let taken = [(3, 20), (0, 10), (3, 15), (0, 16)].map(|(partition, timestamp)| places.is_newest(b"k", partition, timestamp));
+        assert_eq!(taken, [true, false, true, true]);
+    }
+}

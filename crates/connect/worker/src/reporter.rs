@@ -1,0 +1,238 @@
+//! Tells the log and the listener how one connector or task is doing, without its secrets.
+
+use std::fmt::{self, Display};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_connect_api::ConnectError;
+use ottla_connect_api::internal::GaugeSlot;
+use ottla_connect_core::config::Redactor;
+use ottla_connect_core::storage::LastError;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::internal::sync::Mutex;
+use tokio::runtime::Handle;
+
+use super::counts::{Count, Counts};
+use super::status::{Report, RunState, StatusListener, TaskId};
+
+/// The least time between two warnings in a status, each of which is a record in a topic.
+const WARNING_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a connector or task may try to start before it gets a status all the same.
+const SILENT_START: Duration = Duration::from_secs(10);
+/// The most bytes of a message. It may quote a record, and has to fit into another one.
+const MAX_MESSAGE: usize = 8192;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Subject {
+    Connector(String),
+    Task(TaskId),
+}
+
+impl Subject {
+    pub(super) fn connector(&self) -> &str {
+        match self {
+            Subject::Connector(name) => name,
+            Subject::Task(id) => &id.connector,
+        }
+    }
+}
+
+impl Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Subject::Connector(name) => write!(f, "connector {name}"),
+            Subject::Task(id) => write!(f, "task {id}"),
+        }
+    }
+}
+
+#[derive(Default)]
+struct State {
+    /// `None` before the first report.
+    state: Option<RunState>,
+    trace: Option<String>,
+    last_error: Option<LastError>,
+    /// What the config has been warned of. That stays true, so no later message replaces it.
+    about_keys: Option<LastError>,
+    redactor: Redactor,
+    /// Whether a warning was reported a moment ago, so that the next one has to wait.
+    is_quiet: bool,
+    has_waiting_warning: bool,
+}
+
+impl State {
+    fn shown_error(&self) -> Option<LastError> {
+        let (Some(last), Some(keys)) = (&self.last_error, &self.about_keys) else {
+            return self.last_error.clone().or_else(|| self.about_keys.clone());
+        };
+        let message = format!("{}. In its config: {}", last.message.trim_end_matches('.'), keys.message);
+        Some(LastError { message, timestamp: last.timestamp })
+    }
+}
+
+pub(super) struct Reporter {
+    pub(super) subject: Subject,
+    pub(super) counts: Arc<Counts>,
+    pub(super) gauges: Arc<GaugeSlot>,
+    listener: Arc<dyn StatusListener>,
+    like_kafka: bool,
+    /// A plugin may warn from a thread of its own.
+    runtime: Handle,
+    state: Mutex<State>,
+}
+
+impl Reporter {
+    pub(super) fn new(subject: Subject, listener: Arc<dyn StatusListener>, like_kafka: bool) -> Arc<Reporter> {
+        Arc::new(Reporter {
+            subject,
+            counts: Arc::default(),
+            gauges: Arc::default(),
+            listener,
+            like_kafka,
+            runtime: Handle::current(),
+            state: Mutex::default(),
+        })
+    }
+
+    pub(super) fn set_redactor(&self, redactor: Redactor) {
+        self.state.lock().redactor = redactor;
+    }
+
+    /// Returns a message as others may see it.
+    pub(super) fn shown(&self, message: &str) -> String {
+        let mut shown = self.state.lock().redactor.redact(message);
+        if shown.len() > MAX_MESSAGE {
+            shown.truncate(shown.floor_char_boundary(MAX_MESSAGE));
+            shown.push('…');
+        }
+        shown
+    }
+
+    /// Reports a state. `Unassigned` is the last one: a task that was given up says nothing more.
+    pub(super) fn enter(&self, next: RunState) {
+        let mut state = self.state.lock();
+        if state.state == Some(next) || state.state == Some(RunState::Unassigned) {
+            return;
+        }
+        (state.state, state.trace) = (Some(next), None);
+        let verb = match next {
+            RunState::Running => "is running",
+            RunState::Paused => "is paused",
+            _ => "has stopped",
+        };
+        tracing::info!("{} {verb}", self.subject);
+        self.publish(&state);
+    }
+
+    /// Reports a failure. `sequel` says what happens next, or is empty.
+    pub(super) fn fail(&self, error: &ConnectError, sequel: &str) {
+        self.counts.add(Count::Failures, 1);
+        let message = self.shown(&error.to_string());
+        tracing::error!("{} has failed: {message}{}{sequel}", self.subject, if sequel.is_empty() { "" } else { "; " });
+        let mut state = self.state.lock();
+        if state.state != Some(RunState::Unassigned) {
+            let trace = format!("{}: {message}{}{sequel}", error.class(), if sequel.is_empty() { "" } else { "\n" });
+            (state.state, state.trace, state.last_error) = (Some(RunState::Failed), Some(trace), Some(dated(message)));
+            self.publish(&state);
+        }
+    }
+
+    /// Reports trouble that the connector or task survives.
+    pub(super) fn warn(self: &Arc<Self>, message: &str) {
+        let message = self.shown(message);
+        tracing::warn!("{}: {message}", self.subject);
+        self.remember(message, |state| &mut state.last_error);
+    }
+
+    /// Reports the warnings about a config, unless an earlier run has.
+    pub(super) fn warn_of_keys(self: &Arc<Self>, message: &str) {
+        let message = self.shown(message);
+        if self.state.lock().about_keys.as_ref().is_some_and(|earlier| earlier.message == message) {
+            return;
+        }
+        tracing::warn!("{}: {message}", self.subject);
+        self.remember(message, |state| &mut state.about_keys);
+    }
+
+    /// Warns later if nothing has been reported by then. A start may wait minutes for a system that
+    /// hangs, and would have no status meanwhile.
+    pub(super) fn watch_start(self: &Arc<Self>) {
+        let reporter = Arc::downgrade(self);
+        self.runtime.spawn(async move {
+            tokio::time::sleep(SILENT_START).await;
+            if let Some(reporter) = reporter.upgrade().filter(|reporter| reporter.is_silent()) {
+                let seconds = SILENT_START.as_secs();
+                reporter.warn(&format!("it has not started within {seconds} seconds; check that the systems in its config answer"));
+            }
+        });
+    }
+
+    /// Returns whether its first try, or the next one after a failure, has yet to succeed.
+    pub(super) fn is_starting(&self) -> bool {
+        matches!(self.state.lock().state, None | Some(RunState::Failed))
+    }
+
+    fn is_silent(&self) -> bool {
+        let state = self.state.lock();
+        state.state.is_none() && state.last_error.is_none()
+    }
+
+    /// Puts a message into the status, and not into the log.
+    pub(super) fn note(self: &Arc<Self>, message: &str) {
+        self.remember(self.shown(message), |state| &mut state.last_error);
+    }
+
+    fn remember(self: &Arc<Self>, message: String, place: fn(&mut State) -> &mut Option<LastError>) {
+        let mut state = self.state.lock();
+        if self.like_kafka || state.state == Some(RunState::Unassigned) {
+            return;
+        }
+        *place(&mut state) = Some(dated(message));
+        state.has_waiting_warning = std::mem::replace(&mut state.is_quiet, true);
+        if !state.has_waiting_warning {
+            self.publish(&state);
+            self.runtime.spawn(self.clone().end_quiet());
+        }
+    }
+
+    async fn end_quiet(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(WARNING_INTERVAL).await;
+            let mut state = self.state.lock();
+            state.is_quiet = std::mem::take(&mut state.has_waiting_warning) && state.state != Some(RunState::Unassigned);
+            if !state.is_quiet {
+                return;
+            }
+            self.publish(&state);
+        }
+    }
+
+    /// The lock is held, so that the listener gets the reports in their order.
+    fn publish(&self, state: &State) {
+        // A start may try again for minutes, and its warnings are all that explains the wait.
+        let now = state.state.unwrap_or(RunState::Unassigned);
+        let report = Report { state: now, trace: state.trace.clone(), last_error: state.shown_error().filter(|_| !self.like_kafka) };
+        match &self.subject {
+            Subject::Connector(name) => self.listener.on_connector(name, report),
+            Subject::Task(id) => self.listener.on_task(id, report),
+        }
+    }
+}
+
+fn dated(message: String) -> LastError {
+    LastError { message, timestamp: SystemClock::new().now_ms() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_message_precedes_the_warnings_about_keys() {
+        let at = |message: &str, timestamp| Some(LastError { message: message.to_owned(), timestamp });
+        let mut state = State { about_keys: at("a has no effect.", 1), ..State::default() };
+        assert_eq!(state.shown_error(), at("a has no effect.", 1));
+        state.last_error = at("cannot connect", 2);
+        assert_eq!(state.shown_error(), at("cannot connect. In its config: a has no effect.", 2));
+    }
+}

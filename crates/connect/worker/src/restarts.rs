@@ -1,0 +1,103 @@
+//! Whether a connector or task tries again after a failure, and after which pause.
+
+use std::time::Duration;
+
+use ottla_connect_api::{ConnectError, ErrorKind, Properties};
+use ottla_connect_core::config::{Resolved, WorkerConfig};
+use ottla_wire::internal::Backoff;
+
+use super::run::{History, Run};
+
+const FIRST_DELAY: Duration = Duration::from_secs(1);
+/// How much longer the longest pause is for a source that writes the same records at each try.
+const REPEATING_FACTOR: u32 = 60;
+
+pub(super) struct Restarts {
+    pub(super) is_enabled: bool,
+    max_delay: Duration,
+    /// The failures since the last long run.
+    failures: u32,
+}
+
+impl Restarts {
+    /// Reads the connector's keys by themselves, because the rest of its config may be what fails.
+    pub(super) async fn new(run: &Run) -> Restarts {
+        let resolved = Resolved::new(&run.shared.config, &run.connector_config).await;
+        Restarts::of(&run.shared.config, resolved.as_ref().map_or(&run.connector_config, |resolved| &resolved.properties))
+    }
+
+    pub(super) fn of(worker: &WorkerConfig, config: &Properties) -> Restarts {
+        let (worker, own) = (worker.values(), |key| config.get(key).map(|text| text.trim().to_lowercase()));
+        let (enable, delay) = ("errors.restart.enable", "errors.restart.delay.max.ms");
+        let own_delay = own(delay).and_then(|text| text.parse().ok()).filter(|ms| *ms > 0).map(Duration::from_millis);
+        Restarts {
+            is_enabled: own(enable).and_then(|text| text.parse().ok()).unwrap_or(worker.boolean(enable)),
+            max_delay: own_delay.unwrap_or(worker.millis(delay)),
+            failures: 0,
+        }
+    }
+
+    /// Returns the pause before the next run, or why there is none.
+    pub(super) fn after(&mut self, error: &ConnectError, history: &History, lasted: Duration) -> Result<Duration, &'static str> {
+        if !self.is_enabled {
+            return Err("");
+        }
+        if history.is_finished {
+            return Err("it does not restart by itself, because its work is done");
+        }
+        if history.is_zombie {
+            return Err("it does not restart by itself, because another task has taken its place");
+        }
+        if history.repeats_records && error.kind() == ErrorKind::Data {
+            return Err("it does not restart by itself, because each try would write the same records again");
+        }
+        if lasted > self.max_delay && !history.repeats_records {
+            self.failures = 0;
+        }
+        Ok(self.pause_up_to(self.max_delay.saturating_mul(if history.repeats_records { REPEATING_FACTOR } else { 1 })))
+    }
+
+    /// Returns the pause before a try that repeats no record.
+    pub(super) fn pause(&mut self) -> Duration {
+        self.pause_up_to(self.max_delay)
+    }
+
+    pub(super) fn reset(&mut self) {
+        self.failures = 0;
+    }
+
+    fn pause_up_to(&mut self, longest: Duration) -> Duration {
+        let delay = Backoff::new(FIRST_DELAY.min(self.max_delay), longest).exact(self.failures);
+        self.failures = self.failures.saturating_add(1);
+        delay
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn delays(history: &History, error: &ConnectError, runs: &[u64]) -> Vec<Option<u64>> {
+        let mut restarts = Restarts { is_enabled: true, max_delay: Duration::from_secs(5), failures: 0 };
+        runs.iter().map(|seconds| restarts.after(error, history, Duration::from_secs(*seconds)).ok().map(|delay| delay.as_secs())).collect()
+    }
+
+    #[test]
+    fn pauses_double_and_begin_again_after_a_long_run() {
+        assert_eq!(delays(&History::default(), &ConnectError::failed(""), &[0, 0, 0, 0, 6, 0]), [1, 2, 4, 5, 1, 2].map(Some));
+    }
+
+    #[test]
+    fn a_source_that_repeats_records_waits_ever_longer_or_for_a_user() {
+        let history = History { repeats_records: true, ..History::default() };
+        assert_eq!(delays(&history, &ConnectError::failed(""), &[6; 5]), [1, 2, 4, 8, 16].map(Some));
+        assert_eq!(delays(&history, &ConnectError::data(""), &[0]), [None]);
+    }
+
+    #[test]
+    fn a_zombie_and_a_source_that_has_finished_stay_failed() {
+        for history in [History { is_zombie: true, ..History::default() }, History { is_finished: true, ..History::default() }] {
+            assert_eq!(delays(&history, &ConnectError::failed(""), &[0]), [None]);
+        }
+    }
+}

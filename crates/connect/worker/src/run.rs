@@ -1,0 +1,138 @@
+//! What each run of a connector or task starts from, and what it leaves for the next one.
+
+use std::sync::Arc;
+
+use ottla_client::ClientKind;
+use ottla_connect_api::{Context, Origin, Properties, Result, async_trait};
+use ottla_connect_core::config::{ConnectorConfig, Resolved, WorkerConfig, check};
+use ottla_connect_core::plugins::Plugins;
+use ottla_connect_core::storage::StatusStore;
+use ottla_connect_rest::bodies::TargetState;
+use ottla_resource_limits::{Job, Jobs};
+
+use super::control::{Control, Order};
+use super::ledger::TaskLedger;
+use super::offsets::OffsetStore;
+use super::reporter::{Reporter, Subject};
+use super::seats::Seats;
+use super::status::{RunState, StatusListener};
+
+/// What an exactly-once source task asks of its herder at each start, also after a failure.
+#[async_trait]
+pub trait SourceGate: Send + Sync {
+    /// Has the leader fence the connector's earlier tasks. It precedes `initTransactions`.
+    async fn fence_zombies(&self) -> Result<()>;
+
+    /// Fails if newer task configs exist, or the task is no longer this worker's. It follows
+    /// `initTransactions`, and before a restart it also precedes it. An error of the kind `Config`
+    /// means that the task is a zombie, which never restarts by itself.
+    async fn verify(&self) -> Result<()>;
+}
+
+/// What all connectors and tasks of a worker share.
+pub(super) struct Shared {
+    pub(super) config: Arc<WorkerConfig>,
+    pub(super) plugins: Arc<Plugins>,
+    pub(super) listener: Arc<dyn StatusListener>,
+    pub(super) statuses: Arc<StatusStore>,
+    pub(super) offsets: OffsetStore,
+    pub(super) seats: Seats,
+    pub(super) jobs: Jobs,
+}
+
+/// One connector or task on this worker.
+pub(super) struct Run {
+    pub(super) shared: Arc<Shared>,
+    pub(super) reporter: Arc<Reporter>,
+    pub(super) ledger: Arc<TaskLedger>,
+    pub(super) control: Control,
+    /// A connector and its tasks are one job.
+    pub(super) job: Job,
+    /// The connector's config, with its references.
+    pub(super) connector_config: Properties,
+    /// A task's own config, with its references.
+    pub(super) task_config: Properties,
+    pub(super) gate: Option<Arc<dyn SourceGate>>,
+}
+
+/// What the runs of a task have found out.
+#[derive(Default)]
+pub(super) struct History {
+    pub(super) has_failed: bool,
+    /// The records over which a sink has failed.
+    pub(super) bad_records: Vec<Origin>,
+    /// Whether a sink has failed because it could not write a dead letter.
+    pub(super) lacks_dead_letter: bool,
+    /// Whether the next run of a source writes records again that the last one has written.
+    pub(super) repeats_records: bool,
+    /// The topics of an aborted transaction, of which one has denied the right to write.
+    pub(super) suspect_topics: Vec<String>,
+    /// Whether a source has delivered all that it ever will.
+    pub(super) is_finished: bool,
+    /// Whether another task has taken this one's place.
+    pub(super) is_zombie: bool,
+}
+
+impl Run {
+    /// Resolves and checks the connector's config. From now on, no message shows its secrets.
+    pub(super) async fn load(&self) -> Result<ConnectorConfig> {
+        let Shared { config, plugins, .. } = &*self.shared;
+        let resolved = Resolved::new(config, &self.connector_config).await?.hiding_passwords(plugins);
+        self.reporter.set_redactor(resolved.redactor.clone());
+        let warnings = check(config, plugins, &resolved)?;
+        if let Subject::Connector(name) = &self.reporter.subject {
+            if !warnings.is_empty() {
+                self.reporter.warn_of_keys(&warnings.join(" "));
+            }
+            self.shared.listener.on_secrets(name, resolved.fingerprint());
+        }
+        ConnectorConfig::new(config, plugins, &resolved)
+    }
+
+    /// Returns a name for a client, such as `connector-producer-orders-0`.
+    pub(super) fn client_id(&self, role: &str) -> String {
+        match &self.reporter.subject {
+            Subject::Connector(name) => format!("connector-{role}-{name}"),
+            Subject::Task(id) => format!("connector-{role}-{id}"),
+        }
+    }
+
+    pub(super) fn context(&self, config: &ConnectorConfig, is_source: bool) -> Result<Context> {
+        let (subject, reporter) = (&self.reporter.subject, self.reporter.clone());
+        let task = if let Subject::Task(id) = subject { Some(id.task) } else { None };
+        let context =
+            Context::new(subject.connector(), task, move |message| reporter.warn(message)).with_gauges(self.reporter.gauges.clone());
+        let mut context = context.with_ledger(self.ledger.clone()).with_snapshots(self.ledger.clone());
+        context.exactly_once = is_source && config.worker.exactly_once();
+        context.admin = config.clients().properties(ClientKind::Admin, &self.client_id("adminclient"))?;
+        Ok(context)
+    }
+
+    /// Waits while the order is to pause or to stop. Returns false if the order is to end.
+    pub(super) async fn rest(&self) -> bool {
+        let mut order = self.control.order();
+        loop {
+            match (order, &self.reporter.subject) {
+                (Order::End(_), _) => return false,
+                (Order::Have(TargetState::Started), _) => return true,
+                (Order::Have(TargetState::Stopped), Subject::Connector(_)) => self.reporter.enter(RunState::Stopped),
+                (Order::Have(_), _) => self.reporter.enter(RunState::Paused),
+            }
+            order = self.control.other_than(order).await;
+        }
+    }
+
+    /// Reports the topics of a batch. Equal neighbours count once.
+    pub(super) fn uses_topics(&self, topics: &mut dyn Iterator<Item = &Arc<str>>) {
+        let Subject::Task(id) = &self.reporter.subject else { return };
+        if !self.shared.config.values().boolean("topic.tracking.enable") {
+            return;
+        }
+        let mut last = None;
+        for topic in topics {
+            if last.replace(topic) != Some(topic) {
+                self.shared.listener.on_topic(id, topic);
+            }
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! How many connectors and tasks run in this process. The workers of MirrorMaker share its files, so
+//! they count together.
+
+use std::collections::BTreeMap;
+use std::sync::MutexGuard;
+
+use ottla_connect_core::config::WorkerConfig;
+use ottla_resource_limits::files_for_jobs;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::Notify;
+
+use super::reporter::Subject;
+
+const KEY: &str = "worker.tasks.max";
+/// What a task keeps open in a small cluster: its connections to the brokers, and to its own system.
+const FILES_OF_A_TASK: usize = 8;
+/// The default where open files are plenty.
+const MOST_TASKS: usize = 10_000;
+
+static TAKEN: Mutex<Taken> = Mutex::new(Taken { connectors: 0, tasks: 0, by_connector: BTreeMap::new() });
+static FREED: Notify = Notify::const_new();
+
+struct Taken {
+    connectors: usize,
+    tasks: usize,
+    /// By the worker and the name of the connector.
+    by_connector: BTreeMap<(String, String), usize>,
+}
+
+fn taken() -> MutexGuard<'static, Taken> {
+    TAKEN.lock()
+}
+
+pub(super) struct Seats {
+    worker: String,
+    limit: usize,
+}
+
+/// The right of a connector, or with its connector of a task, to run. Dropping it frees the seat.
+pub(super) struct Seat(Option<(String, String)>);
+
+impl Seats {
+    /// `worker` tells this one from the others in the process.
+    pub(super) fn new(config: &WorkerConfig, worker: String) -> Seats {
+        let given = config.values().optional_integer(KEY).and_then(|limit| usize::try_from(limit).ok());
+        Seats { worker, limit: given.unwrap_or_else(|| (files_for_jobs() / FILES_OF_A_TASK).clamp(1, MOST_TASKS)) }
+    }
+
+    /// A connector gets a seat for a task only while it has fewer than are free. So the first takes
+    /// half at most, and each leaves some for the next.
+    pub(super) fn try_take(&self, subject: &Subject) -> Result<Seat, String> {
+        let (mut taken, limit) = (taken(), self.limit);
+        let advice = format!("raise {KEY}, whose default follows the limit of open files");
+        let Subject::Task(id) = subject else {
+            if taken.connectors >= limit {
+                return Err(format!("this worker runs {limit} connectors, which is its limit; delete one, or {advice}"));
+            }
+            taken.connectors += 1;
+            return Ok(Seat(None));
+        };
+        let connector = (self.worker.clone(), id.connector.clone());
+        let (own, free) = (taken.by_connector.get(&connector).copied().unwrap_or(0), limit.saturating_sub(taken.tasks));
+        if own >= free {
+            return Err(format!(
+                "this worker has room for {limit} tasks, and no connector gets more than stay free: this one has {own}, and {free} are \
+                 free; lower its tasks.max, or {advice}"
+            ));
+        }
+        taken.tasks += 1;
+        taken.by_connector.insert(connector.clone(), own + 1);
+        Ok(Seat(Some(connector)))
+    }
+
+    pub(super) async fn take(&self, subject: &Subject) -> Seat {
+        loop {
+            let freed = FREED.notified();
+            if let Ok(seat) = self.try_take(subject) {
+                return seat;
+            }
+            freed.await;
+        }
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        let mut taken = taken();
+        match self.0.take() {
+            None => taken.connectors -= 1,
+            Some(connector) => {
+                taken.tasks -= 1;
+                if let Some(own @ 2..) = taken.by_connector.remove(&connector) {
+                    taken.by_connector.insert(connector, own - 1);
+                }
+            }
+        }
+        FREED.notify_waiters();
+    }
+}

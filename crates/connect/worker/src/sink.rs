@@ -1,0 +1,460 @@
+//! Runs a sink task: converts what the consumer reads, puts it, and finds the records that are bad.
+//!
+//! Source: `WorkerSinkTask`.
+//!
+//! Differs: Java fails the task over a batch with a bad record, whatever `errors.tolerance` says.
+//! So a mistake in the config that makes the task refuse every record loses none there. Here a task
+//! without a dead letter queue commits no such record until it has taken one of the same topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use ottla_client::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
+use ottla_connect_api::{Config, ConnectError, ErrorKind, Origin, Result, SinkConnector, SinkOffsets, SinkRecord, TopicPartition};
+use ottla_connect_core::config::ConnectorConfig;
+use ottla_connect_core::plugins::guarded;
+use ottla_connect_rest::bodies::TargetState;
+use ottla_wire::common::inert;
+use tokio::time::Instant;
+
+use super::control::Order;
+use super::counts::Count;
+use super::dead_letters::DeadLetters;
+use super::errors::{Errors, StageError, Tries};
+use super::log_ends::LogEnds;
+use super::pace::Pace;
+use super::resets::Policy;
+use super::run::{History, Run};
+use super::sink_member::Member;
+use super::stages::Stages;
+use super::status::{RunState, TaskId};
+
+/// How often a task without records gets an empty `put`.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const SHORTEST_POLL: Duration = Duration::from_millis(10);
+const RESET: &str = "auto.offset.reset";
+const TASK_PUT: &str = "TASK_PUT";
+const LEAVE_LIMIT: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(
+    run: &Run,
+    id: &TaskId,
+    config: &ConnectorConfig,
+    connector: &dyn SinkConnector,
+    own: &Config,
+    history: &mut History,
+) -> Result<()> {
+    let stages = Stages::new(config)?;
+    let mut properties = config.clients().properties(ClientKind::Consumer, &run.client_id("consumer"))?;
+    let policy = Policy::of(config.clients().config_with(ClientKind::Consumer, &properties)?.string(RESET).unwrap_or_default());
+    properties.insert(RESET.to_owned(), "none".to_owned());
+    let client = config.clients().config_with(ClientKind::Consumer, &properties)?;
+    let poll_interval = client.millis("max.poll.interval.ms");
+    let start = async {
+        let unreadable = |error: ConsumerError| ConnectError::failed(format!("cannot read the topics: {error}"));
+        let dead_letters = DeadLetters::open(run, id, config).await?;
+        let consumer = Consumer::new(&client).await.map_err(unreadable)?;
+        match config.subscription(own.originals()) {
+            (_, Some(regex)) => consumer.subscribe_pattern(regex).map_err(unreadable)?,
+            (topics, None) => consumer.subscribe(topics).map_err(unreadable)?,
+        }
+        let task = connector.start_task(own, run.context(config, false)?).await?;
+        Result::<_>::Ok((Arc::new(consumer), Member::new(run, task, dead_letters, poll_interval, policy)))
+    };
+    let Some((consumer, member)) = run.control.unless_ending(start).await.transpose()? else { return Ok(()) };
+    let log_ends = LogEnds::watch(consumer.clone(), run.reporter.counts.clone());
+    let mut sink = Sink {
+        run,
+        consumer: &consumer,
+        member,
+        pace: Pace::new(poll_interval),
+        stages,
+        errors: Errors::new(&config.values, run.reporter.clone()),
+        class: config.plugin.class,
+        first_records: None,
+        is_stepping: false,
+        proven_topics: BTreeSet::new(),
+        commit_tries: Tries::of_task(),
+        history,
+    };
+    let result = match guarded(sink.work().map(Ok)).await.unwrap_or_else(Halt::Failed) {
+        Halt::Failed(error) => {
+            sink.member.salvage(&consumer).await;
+            Err(error)
+        }
+        // The records before the bad one are not written again at each restart.
+        Halt::BadRecord(error) => sink.member.hand_over(&consumer, &consumer.assignment()).await.and(Err(error)),
+        Halt::Ending | Halt::Interrupted => sink.member.hand_over(&consumer, &consumer.assignment()).await,
+    };
+    drop(log_ends);
+    run.reporter.counts.progress.end_run();
+    sink.history.is_zombie = sink.member.is_fenced;
+    sink.history.lacks_dead_letter = sink.member.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed);
+    sink.member.task.stop().await;
+    // This commits nothing, so it has nothing to report.
+    let _ = consumer.close(LEAVE_LIMIT).await;
+    result
+}
+
+/// Why the work on a batch ends early.
+enum Halt {
+    Failed(ConnectError),
+    /// The task is sound, but the user does not tolerate a record.
+    BadRecord(ConnectError),
+    /// The task was paused, or lost partitions, while it waited for another try.
+    Interrupted,
+    Ending,
+}
+
+impl From<ConnectError> for Halt {
+    fn from(error: ConnectError) -> Halt {
+        Halt::Failed(error)
+    }
+}
+
+/// What one poll has returned.
+struct Batch {
+    raw: Vec<ConsumerRecord>,
+    /// The number of raw records that have been put, filtered or rejected.
+    done: usize,
+    /// The bad records that are not done yet, by their places among the raw ones.
+    bad: BTreeMap<usize, StageError>,
+}
+
+struct Sink<'a> {
+    run: &'a Run,
+    consumer: &'a Consumer,
+    member: Member<'a>,
+    pace: Pace,
+    stages: Stages,
+    errors: Errors,
+    class: &'static str,
+    /// When this run got its first records. Joining the group may take longer than a commit interval.
+    first_records: Option<Instant>,
+    /// Whether each record is put alone, and none after a dead letter before the brokers have that.
+    is_stepping: bool,
+    /// The topics of which the task has taken a value, if it drops bad ones.
+    proven_topics: BTreeSet<String>,
+    commit_tries: Tries,
+    history: &'a mut History,
+}
+
+fn is_same_partition(one: &ConsumerRecord, other: &ConsumerRecord) -> bool {
+    one.partition == other.partition && one.topic == other.topic
+}
+
+fn partition_of(raw: &ConsumerRecord) -> TopicPartition {
+    TopicPartition::new(&*raw.topic, raw.partition)
+}
+
+impl Sink<'_> {
+    async fn work(&mut self) -> Halt {
+        let interval = self.run.shared.config.values().millis("offset.flush.interval.ms");
+        let mut last_commit = Instant::now();
+        loop {
+            self.member.taken.clear();
+            // After a failure each batch is committed. If the task fails at the same place again,
+            // it then writes no more than one batch twice.
+            let is_careful = self.history.has_failed && self.first_records.is_none_or(|moment| moment.elapsed() < interval);
+            self.is_stepping = is_careful && self.history.lacks_dead_letter;
+            let until_commit = if is_careful { Duration::ZERO } else { interval.saturating_sub(last_commit.elapsed()) };
+            let step = match self.run.control.order() {
+                Order::End(_) => {
+                    // A marker that is left unread would look like a lost record once it is deleted.
+                    self.member.catch_up(self.consumer);
+                    return Halt::Ending;
+                }
+                order @ Order::Have(TargetState::Started) => self.turn(order, until_commit, &mut last_commit).await,
+                order => self.pause(order).await,
+            };
+            match step {
+                Ok(()) | Err(Halt::Interrupted) => tokio::task::yield_now().await,
+                Err(halt) => return halt,
+            }
+        }
+    }
+
+    async fn turn(&mut self, order: Order, until_commit: Duration, last_commit: &mut Instant) -> Result<(), Halt> {
+        self.run.reporter.enter(RunState::Running);
+        self.member.reset_strays(self.consumer).await;
+        let began = Instant::now();
+        let limit = if self.member.has_uncommitted() && !until_commit.is_zero() { until_commit } else { IDLE_INTERVAL };
+        let mut raw = self.member.poll(self.consumer, limit.clamp(SHORTEST_POLL, IDLE_INTERVAL), order).await?;
+        self.member.taken.clear();
+        self.note_beginnings(&raw).await?;
+        if raw.len() > self.pace.max_records {
+            self.rewind(&raw.split_off(self.pace.max_records))?;
+        }
+        let mut batch = Batch { raw, done: 0, bad: BTreeMap::new() };
+        let written = self.write(&mut batch).await;
+        if matches!(written, Err(Halt::Interrupted)) {
+            self.rewind(&batch.raw[batch.done..])?;
+        }
+        written?;
+        self.pace.note(batch.raw.len(), self.member.since_poll());
+        if began.elapsed() >= until_commit || self.member.task.awaits_commit() {
+            self.member.catch_up(self.consumer);
+            self.commit().await?;
+            *last_commit = Instant::now();
+        }
+        Ok(())
+    }
+
+    async fn pause(&mut self, order: Order) -> Result<(), Halt> {
+        self.note_beginnings(&[]).await?;
+        self.member.catch_up(self.consumer);
+        self.commit().await?;
+        self.run.reporter.enter(RunState::Paused);
+        Ok(self.member.hold(self.consumer, IDLE_INTERVAL, order).await?)
+    }
+
+    async fn commit(&mut self) -> Result<(), Halt> {
+        let has_work = self.member.has_uncommitted();
+        match self.member.commit(self.consumer).await {
+            Ok(()) if has_work => self.commit_tries = Tries::of_task(),
+            Ok(()) => {}
+            Err(error) => {
+                let delay = self.errors.pause(&mut self.commit_tries, error)?;
+                self.wait(delay).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn wait_to_retry(&mut self, tries: &mut Tries, error: ConnectError) -> Result<(), Halt> {
+        let delay = self.errors.pause(tries, error)?;
+        self.wait(delay).await
+    }
+
+    /// Waits inside the group, so that the partitions stay this task's however long that takes.
+    async fn wait(&mut self, delay: Duration) -> Result<(), Halt> {
+        let began = Instant::now();
+        loop {
+            let order = self.run.control.order();
+            match order {
+                Order::End(_) => return Err(Halt::Ending),
+                Order::Have(TargetState::Paused | TargetState::Stopped) => return Err(Halt::Interrupted),
+                Order::Have(TargetState::Started) if began.elapsed() >= delay => break,
+                Order::Have(TargetState::Started) => {}
+            }
+            self.member.hold(self.consumer, delay.saturating_sub(began.elapsed()).min(IDLE_INTERVAL), order).await?;
+        }
+        if self.member.taken.is_empty() { Ok(()) } else { Err(Halt::Interrupted) }
+    }
+
+    /// Makes the consumer return records again, of the partitions that the task has kept.
+    fn rewind(&self, unwritten: &[ConsumerRecord]) -> Result<()> {
+        for first in unwritten.chunk_by(is_same_partition).rev().map(|records| &records[0]) {
+            let partition = partition_of(first);
+            if !self.member.taken.contains(&partition) {
+                match self.consumer.seek(&partition, first.offset) {
+                    Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
+                    Err(error) => return Err(ConnectError::failed(format!("cannot go back in {partition}: {error}"))),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, batch: &mut Batch) -> Result<(), Halt> {
+        if batch.raw.is_empty() {
+            let mut tries = Tries::of_task();
+            while let Err(error) = self.member.put(self.consumer, &[]).await {
+                self.wait_to_retry(&mut tries, error).await?;
+            }
+            return Ok(());
+        }
+        self.run.reporter.counts.add(Count::Records, batch.raw.len());
+        self.first_records.get_or_insert_with(Instant::now);
+        self.run.uses_topics(&mut batch.raw.iter().map(|raw| &raw.topic));
+        for records in batch.raw.chunk_by(is_same_partition) {
+            self.member.confirmed.entry(partition_of(&records[0])).or_insert(records[0].offset);
+        }
+        let (mut records, mut places) = (Vec::with_capacity(batch.raw.len()), Vec::with_capacity(batch.raw.len()));
+        let (mut partition, mut end) = (Arc::new(partition_of(&batch.raw[0])), batch.raw.len());
+        'records: for (place, raw) in batch.raw.iter().enumerate() {
+            if partition.partition != raw.partition || *partition.topic != *raw.topic {
+                partition = Arc::new(partition_of(raw));
+            }
+            let mut tries = Tries::default();
+            loop {
+                match self.stages.decode(raw, &partition).await {
+                    Ok(Some(record)) => {
+                        records.push(record);
+                        places.push(place);
+                    }
+                    Ok(None) => {}
+                    Err(failure) if failure.error.kind() == ErrorKind::Data => {
+                        batch.bad.insert(place, failure);
+                        if !self.errors.tolerates {
+                            end = place + 1;
+                            break 'records;
+                        }
+                    }
+                    Err(failure) => {
+                        self.wait_to_retry(&mut tries, failure.error).await?;
+                        continue;
+                    }
+                }
+                break;
+            }
+            for discrepancy in self.stages.take_discrepancies() {
+                self.run.ledger.record(&discrepancy, Some(&Origin::new(partition.clone(), raw.offset)));
+            }
+        }
+        self.stages.take_warnings().for_each(|warning| self.run.reporter.warn(&warning));
+        self.put(batch, &records, &places).await?;
+        self.advance(batch, end).await
+    }
+
+    /// Notes where the task begins to read. With `auto.offset.reset=latest` it commits that at
+    /// once, because the next task would skip all records of a partition that has no offset.
+    async fn note_beginnings(&mut self, raw: &[ConsumerRecord]) -> Result<()> {
+        let beginnings = self.member.find_beginnings(self.consumer, raw)?;
+        if self.member.resets.policy != Policy::Earliest {
+            self.member.store(self.consumer, &beginnings).await?;
+        }
+        self.member.beginnings.extend(beginnings);
+        Ok(())
+    }
+
+    /// Puts records in their order. A range that the task refuses is put again in two halves.
+    async fn put(&mut self, batch: &mut Batch, records: &[SinkRecord], places: &[usize]) -> Result<(), Halt> {
+        let mut ranges = self.first_ranges(records);
+        let mut tries = Tries::of_task();
+        while let Some(range) = ranges.pop() {
+            if self.is_stepping {
+                self.advance(batch, places[range.start]).await?;
+            }
+            let bad = |error| StageError { stage: TASK_PUT, class: self.class, error };
+            match self.member.put(self.consumer, &records[range.clone()]).await {
+                Ok(rejections) => {
+                    for rejection in rejections {
+                        let place = places[range.clone()].get(rejection.index);
+                        let place = place.ok_or_else(|| ConnectError::failed("the task has rejected a record that it did not get"))?;
+                        batch.bad.insert(*place, bad(rejection.error));
+                    }
+                }
+                Err(error) if error.kind() == ErrorKind::Data && range.len() == 1 => _ = batch.bad.insert(places[range.start], bad(error)),
+                Err(error) if error.kind() == ErrorKind::Data => {
+                    let middle = range.start + range.len() / 2;
+                    ranges.extend([middle..range.end, range.start..middle]);
+                    continue;
+                }
+                Err(error) => {
+                    self.wait_to_retry(&mut tries, error).await?;
+                    ranges.push(range);
+                    continue;
+                }
+            }
+            tries = Tries::of_task();
+            self.note_taken(batch, &records[range.clone()], &places[range.clone()]);
+            self.advance(batch, places[range.end - 1] + 1).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a bad record is skipped without a copy.
+    fn drops_records(&self) -> bool {
+        self.errors.tolerates && self.member.dead_letters.is_none()
+    }
+
+    /// A record that the task has taken shows that its config suits the topic. One without a value
+    /// does not, because a sink ignores it or deletes by its key, however ill the values fit.
+    fn note_taken(&mut self, batch: &Batch, records: &[SinkRecord], places: &[usize]) {
+        if !self.drops_records() {
+            return;
+        }
+        for (record, place) in records.iter().zip(places) {
+            let topic = &*batch.raw[*place].topic;
+            if record.record.value.value.is_null() || batch.bad.contains_key(place) {
+                continue;
+            }
+            if !self.proven_topics.contains(topic) {
+                self.proven_topics.insert(topic.to_owned());
+                self.member.ceilings.retain(|partition, _| partition.topic != topic);
+            }
+        }
+    }
+
+    /// Returns the ranges to put, the first one last. A record that has failed the task stands
+    /// alone, or else a task that rejects it would write its neighbours again at each restart.
+    fn first_ranges(&self, records: &[SinkRecord]) -> Vec<Range<usize>> {
+        let (mut ranges, mut end) = (Vec::new(), records.len());
+        for place in (0..records.len()).rev().filter(|place| self.is_stepping || self.history.bad_records.contains(&records[*place].origin))
+        {
+            ranges.extend([place + 1..end, place..place + 1]);
+            end = place;
+        }
+        ranges.push(0..end);
+        ranges.retain(|range| !range.is_empty());
+        ranges
+    }
+
+    /// Moves past the raw records before `end`, and rejects the bad ones among them. Without
+    /// tolerance, each partition stops at its first bad record.
+    async fn advance(&mut self, batch: &mut Batch, end: usize) -> Result<(), Halt> {
+        let (mut stops, mut refusal) = (SinkOffsets::new(), None);
+        let last_ms = batch.raw[batch.done..end].last().map(|last| last.timestamp).filter(|timestamp| *timestamp >= 0);
+        for records in batch.raw[batch.done..end].chunk_by(is_same_partition) {
+            let partition = partition_of(&records[0]);
+            batch.done += records.len();
+            while let Some(entry) = batch.bad.first_entry().filter(|entry| *entry.key() < batch.done) {
+                let (place, failure) = entry.remove_entry();
+                if let Some(error) = self.reject(&batch.raw[place], &failure).await? {
+                    stops.entry(partition.clone()).or_insert(batch.raw[place].offset);
+                    refusal.get_or_insert(error);
+                }
+            }
+            let next = stops.get(&partition).copied().unwrap_or(records[records.len() - 1].offset + 1);
+            self.member.current.insert(partition, next);
+        }
+        if last_ms.is_some() && refusal.is_none() {
+            self.run.reporter.counts.progress.lock().last_record_ms = last_ms;
+        }
+        refusal.map_or(Ok(()), |error| Err(Halt::BadRecord(error)))
+    }
+
+    fn cure_for_skipped(&self) -> String {
+        match self.member.dead_letters {
+            Some(_) => format!("ottla connect dead-letters {} has the causes", inert::shell_word(self.run.reporter.subject.connector())),
+            None => "the worker's log has the cause; errors.deadletterqueue.topic.name keeps such records".to_owned(),
+        }
+    }
+
+    /// Reports a bad record. Returns the task's error if the user does not tolerate it.
+    async fn reject(&mut self, raw: &ConsumerRecord, failure: &StageError) -> Result<Option<ConnectError>> {
+        let mut origin = Origin::new(partition_of(raw), raw.offset);
+        origin.timestamp_type = raw.timestamp_type;
+        let is_new = !self.history.bad_records.contains(&origin);
+        if failure.stage == TASK_PUT && self.drops_records() && !self.proven_topics.contains(&*raw.topic) {
+            self.member.ceilings.entry(partition_of(raw)).or_insert(raw.offset);
+        }
+        if self.is_stepping {
+            self.member.current.insert(partition_of(raw), raw.offset);
+            self.member.commit(self.consumer).await?;
+        }
+        if let Some(dead_letters) = self.member.dead_letters.as_mut().filter(|_| is_new) {
+            dead_letters.send(raw, failure).await?;
+            // A record that fails the task gets one letter, and no commit need follow that confirms it.
+            if self.is_stepping || !self.errors.tolerates {
+                dead_letters.confirm().await?;
+            }
+        }
+        let ConsumerRecord { topic, partition, offset, timestamp, timestamp_type, .. } = raw;
+        let details = || {
+            let times = format!("timestamp={timestamp}, timestampType={timestamp_type:?}");
+            format!(", where consumed record is {{topic='{topic}', partition={partition}, offset={offset}, {times}}}")
+        };
+        let refusal = self.errors.reject(&format!("the record at offset {offset} of {topic}-{partition}"), &details, failure).err();
+        if refusal.is_none() {
+            self.run.ledger.record_skipped(topic, self.cure_for_skipped(), Some(&origin));
+        } else if is_new {
+            self.history.bad_records.push(origin);
+        }
+        Ok(refusal)
+    }
+}

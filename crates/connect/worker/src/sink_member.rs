@@ -1,0 +1,448 @@
+//! A sink task as a member of its consumer group: polls, pauses, commits, and hands partitions over.
+//!
+//! Invariant: an offset is committed only after the task has confirmed it in `pre_commit`, and the
+//! brokers have the dead letters before it.
+//!
+//! Source: `WorkerSinkTask.commitOffsets`, `WorkerSinkTask.HandleRebalance`.
+//!
+//! Differs: in Java, a task whose `put` takes longer than `max.poll.interval.ms` drops out of its
+//! group, cannot commit, and writes the same records without end. Here it stays in the group.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use ottla_client::consumer::{OffsetAndMetadata, RebalanceHook};
+use ottla_client::{Consumer, ConsumerError, ConsumerRecord, ErrorCode};
+use ottla_connect_api::{ConnectError, ErrorKind, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+use ottla_connect_core::plugins::guarded;
+use tokio::time::{Instant, timeout};
+
+use super::control::Order;
+use super::dead_letters::DeadLetters;
+use super::progress::Extent;
+use super::resets::{Policy, Resets};
+use super::run::Run;
+
+const PAUSE_IGNORED: &str = "a paused consumer has returned records";
+const SHORTEST_PERIOD: Duration = Duration::from_millis(10);
+
+pub(super) struct Member<'a> {
+    run: &'a Run,
+    pub(super) task: Box<dyn SinkTask>,
+    pub(super) dead_letters: Option<DeadLetters>,
+    /// For each partition that has had records, the offset after those that were put or skipped.
+    pub(super) current: SinkOffsets,
+    /// For each such partition, the offset before which the task has confirmed all, or has got none.
+    pub(super) confirmed: SinkOffsets,
+    committed: SinkOffsets,
+    /// Where the task has begun to read, also in the partitions that have had no records.
+    pub(super) beginnings: SinkOffsets,
+    /// The partitions whose beginnings the task has yet to find.
+    unplaced: BTreeSet<TopicPartition>,
+    /// No commit passes these. Each is a refused record of a topic of which the task has taken none.
+    pub(super) ceilings: SinkOffsets,
+    /// The partitions that were taken from the task since the caller has cleared this.
+    pub(super) taken: Vec<TopicPartition>,
+    /// Whether another consumer has taken this one's `group.instance.id`.
+    pub(super) is_fenced: bool,
+    /// Whether the task may still be asked to confirm what it has got.
+    is_sound: bool,
+    pub(super) resets: Resets,
+    is_holding: bool,
+    /// Whether a poll is inside a call of the task, where it must not be dropped.
+    is_in_task: Arc<AtomicBool>,
+    presence: Presence,
+}
+
+/// Keeps the consumer in its group while the task works on the records of one poll.
+struct Presence {
+    /// The consumer's `max.poll.interval.ms`.
+    interval: Duration,
+    /// When the task has last polled, and when the consumer has last seen a poll of either kind.
+    polled: Instant,
+    shown: Instant,
+    /// What a poll of `show` has found. The task's next poll returns it.
+    error: Option<PollError>,
+}
+
+impl Presence {
+    fn period(&self) -> Duration {
+        (self.interval / 4).max(SHORTEST_PERIOD)
+    }
+
+    /// Polls if that is due, but takes no record and leaves any rebalance to the task's next poll.
+    fn show(&mut self, consumer: &Consumer, resets: &mut Resets, run: &Run) {
+        if self.shown.elapsed() < self.period() || self.error.is_some() {
+            return;
+        }
+        pause(consumer, &consumer.assignment());
+        self.error = match consumer.poll_with_hook(Duration::ZERO, &mut Later).now_or_never() {
+            Some(Ok(records)) if !records.is_empty() => Some(PollError::Task(ConnectError::failed(PAUSE_IGNORED))),
+            Some(Err(error)) => resets.absorb(consumer, error).err().map(PollError::Consumer),
+            Some(Ok(_)) | None => None,
+        };
+        resume(consumer);
+        self.shown = Instant::now();
+        if self.polled.elapsed() >= self.interval {
+            run.reporter.warn(
+                "the records of one poll take longer than max.poll.interval.ms, so a rebalance would repeat them; \
+                 lower consumer.override.max.poll.records",
+            );
+        }
+    }
+}
+
+/// A hook that never returns. The consumer tells the hook of the next poll the same.
+struct Later;
+
+impl RebalanceHook for Later {
+    type Error = ConsumerError;
+
+    async fn on_partitions_revoked(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+        std::future::pending().await
+    }
+
+    async fn on_partitions_lost(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+        std::future::pending().await
+    }
+
+    async fn on_partitions_assigned(&mut self, _: &Consumer, _: &[TopicPartition]) -> Result<(), ConsumerError> {
+        std::future::pending().await
+    }
+}
+
+pub(super) enum PollError {
+    Consumer(ConsumerError),
+    Task(ConnectError),
+}
+
+impl From<ConsumerError> for PollError {
+    fn from(error: ConsumerError) -> PollError {
+        PollError::Consumer(error)
+    }
+}
+
+impl<'a> Member<'a> {
+    pub(super) fn new(
+        run: &'a Run,
+        task: Box<dyn SinkTask>,
+        dead_letters: Option<DeadLetters>,
+        interval: Duration,
+        policy: Policy,
+    ) -> Member<'a> {
+        let (current, confirmed, committed, beginnings, unplaced, ceilings, taken, is_in_task) = Default::default();
+        let presence = Presence { interval, polled: Instant::now(), shown: Instant::now(), error: None };
+        Member {
+            run,
+            task,
+            dead_letters,
+            current,
+            confirmed,
+            committed,
+            beginnings,
+            unplaced,
+            ceilings,
+            taken,
+            is_fenced: false,
+            is_sound: true,
+            resets: Resets::new(policy),
+            is_holding: false,
+            is_in_task,
+            presence,
+        }
+    }
+
+    /// Lets the task put records, and stays in the group meanwhile.
+    pub(super) async fn put(&mut self, consumer: &Consumer, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+        // This stays if the task panics.
+        self.is_sound = false;
+        let result = {
+            let mut put = self.task.put(records);
+            loop {
+                self.presence.show(consumer, &mut self.resets, self.run);
+                if let Ok(result) = timeout(self.presence.period(), &mut put).await {
+                    break result;
+                }
+            }
+        };
+        let has_failed = result.as_ref().is_err_and(|error| !matches!(error.kind(), ErrorKind::Data | ErrorKind::Retriable));
+        self.is_sound = !has_failed || self.task.keeps_earlier_puts();
+        result
+    }
+
+    /// Returns the next records. It returns none after `limit`, or if `order` no longer holds.
+    pub(super) async fn poll(&mut self, consumer: &Consumer, limit: Duration, order: Order) -> Result<Vec<ConsumerRecord>> {
+        let (run, is_in_task) = (self.run, self.is_in_task.clone());
+        let result = if let Some(error) = self.presence.error.take() {
+            Err(error)
+        } else {
+            let mut poll = std::pin::pin!(consumer.poll_with_hook(limit, self));
+            tokio::select! {
+                biased;
+                result = &mut poll => result,
+                _ = run.control.other_than(order) => if is_in_task.load(Ordering::Relaxed) { poll.await } else { Ok(Vec::new()) },
+            }
+        };
+        (self.presence.polled, self.presence.shown) = (Instant::now(), Instant::now());
+        match result {
+            Ok(records) => Ok(records),
+            Err(PollError::Task(error)) => Err(error),
+            Err(PollError::Consumer(error)) => {
+                let Err(error) = self.resets.absorb(consumer, error) else { return Ok(Vec::new()) };
+                self.is_fenced = error.code() == Some(ErrorCode::FencedInstanceId);
+                Err(ConnectError::failed(format!("cannot read the topics: {error}")))
+            }
+        }
+    }
+
+    /// Moves the positions that the logs do not have. The next commit stores them, so that the next
+    /// task does not report the same loss. All records that the consumer has returned must have been
+    /// handled.
+    pub(super) async fn reset_strays(&mut self, consumer: &Consumer) {
+        for (partition, next) in self.resets.apply(consumer, self.run).await {
+            self.confirmed.entry(partition.clone()).or_insert(next);
+            self.current.insert(partition, next);
+        }
+    }
+
+    /// Reads nothing, and stays in the group, for `limit` or until `order` no longer holds.
+    pub(super) async fn hold(&mut self, consumer: &Consumer, limit: Duration, order: Order) -> Result<()> {
+        self.is_holding = true;
+        pause(consumer, &consumer.assignment());
+        let records = self.poll(consumer, limit, order).await?;
+        self.is_holding = false;
+        resume(consumer);
+        if records.is_empty() { Ok(()) } else { Err(ConnectError::failed(PAUSE_IGNORED)) }
+    }
+
+    /// Returns for how long the task could not have taken part in a rebalance.
+    pub(super) fn since_poll(&self) -> Duration {
+        self.presence.polled.elapsed()
+    }
+
+    pub(super) fn has_uncommitted(&self) -> bool {
+        self.current != self.committed
+    }
+
+    /// Returns where the task begins in its new partitions, as far as the consumer knows that by
+    /// now. `raw` is all that the last poll has returned.
+    pub(super) fn find_beginnings(&mut self, consumer: &Consumer, raw: &[ConsumerRecord]) -> Result<SinkOffsets> {
+        let mut found = SinkOffsets::new();
+        for partition in std::mem::take(&mut self.unplaced) {
+            let beginning = match raw.iter().find(|record| record.partition == partition.partition && *record.topic == *partition.topic) {
+                Some(first) => Some(Ok(first.offset)),
+                None => self.resets.position(consumer, &partition).transpose(),
+            };
+            match beginning {
+                Some(Ok(offset)) => _ = found.insert(partition, offset),
+                Some(Err(ConsumerError::NotAssigned(_))) => {}
+                Some(Err(error)) => return Err(ConnectError::failed(format!("cannot read the topics: {error}"))),
+                None => _ = self.unplaced.insert(partition),
+            }
+        }
+        self.run.reporter.counts.progress.place(&found);
+        self.resets.placed.extend(found.keys().cloned());
+        Ok(found)
+    }
+
+    /// Moves past transaction markers and aborted records, so that a task that has caught up shows
+    /// no lag. All records that the consumer has returned must have been handled.
+    pub(super) fn catch_up(&mut self, consumer: &Consumer) {
+        for (partition, offset) in &mut self.current {
+            if let Ok(Some(position)) = self.resets.position(consumer, partition) {
+                *offset = position;
+            }
+        }
+        let mut quiet = SinkOffsets::new();
+        for partition in self.beginnings.keys().filter(|partition| !self.current.contains_key(*partition)) {
+            if let Ok(Some(position)) = self.resets.position(consumer, partition) {
+                quiet.insert(partition.clone(), position);
+            }
+        }
+        self.run.reporter.counts.progress.place(&quiet);
+    }
+
+    /// Lets the task make its records durable, and commits what it confirms. After an error of the
+    /// kind `Retriable`, the task gets the other records again.
+    pub(super) async fn commit(&mut self, consumer: &Consumer) -> Result<()> {
+        let is_awaited = self.task.awaits_commit();
+        if !is_awaited && !self.has_uncommitted() {
+            return Ok(());
+        }
+        self.is_sound = false;
+        let mut offsets = match self.task.pre_commit(self.current.clone()).await {
+            Err(error) if error.kind() == ErrorKind::Retriable => return self.start_over(consumer).await.and(Err(error)),
+            result => result?,
+        };
+        self.is_sound = true;
+        if let Some(dead_letters) = &mut self.dead_letters {
+            dead_letters.confirm().await?;
+        }
+        for (partition, ceiling) in &self.ceilings {
+            let Some(offset) = offsets.get_mut(partition).filter(|offset| **offset > *ceiling) else { continue };
+            *offset = *ceiling;
+            if self.committed.get(partition) != Some(ceiling) {
+                self.run.reporter.warn(&format!(
+                    "it has written no value of {} so far, so {partition} stays at the offset {ceiling} until it writes one; if its \
+                     config is the cause, correct that and it gets them again",
+                    partition.topic
+                ));
+            }
+        }
+        offsets.retain(|partition, offset| {
+            self.current.get(partition).is_some_and(|current| (0..=*current).contains(offset))
+                && (is_awaited || self.committed.get(partition) != Some(offset))
+        });
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        self.confirmed.extend(offsets.clone());
+        let mut all = self.earlier_offsets(consumer);
+        all.extend(offsets.clone());
+        if self.store(consumer, &all).await? {
+            self.run.reporter.counts.progress.sink_committed(&offsets);
+            self.resets.stored.extend(offsets.keys().cloned());
+            self.committed.extend(offsets);
+            self.task.committed();
+        }
+        Ok(())
+    }
+
+    /// Returns the offsets that each commit repeats. The brokers may otherwise let that of a quiet
+    /// partition expire by its age, and the next task would read the whole partition again.
+    fn earlier_offsets(&mut self, consumer: &Consumer) -> SinkOffsets {
+        let mut offsets = self.beginnings.clone();
+        if self.resets.policy == Policy::Earliest {
+            // The next task begins there without a commit.
+            offsets.retain(|_, offset| *offset > 0);
+        }
+        offsets.extend(self.committed.clone());
+        // The consumer is before such an offset if the topic was deleted and created again.
+        offsets.retain(|partition, offset| matches!(self.resets.position(consumer, partition), Ok(Some(now)) if now >= *offset));
+        offsets
+    }
+
+    /// Goes back to what the task has confirmed. A task whose `pre_commit` has failed may have lost
+    /// records, and its next one would confirm them.
+    async fn start_over(&mut self, consumer: &Consumer) -> Result<()> {
+        for (partition, offset) in &self.confirmed {
+            match consumer.seek(partition, *offset) {
+                Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
+                Err(error) => return Err(ConnectError::failed(format!("cannot go back in {partition}: {error}"))),
+            }
+        }
+        let partitions: Vec<_> = self.confirmed.keys().cloned().collect();
+        self.forget(&partitions).await.map_err(ConnectError::failed)
+    }
+
+    /// Commits offsets, and returns whether that has worked. If not, the next commit makes up for it.
+    pub(super) async fn store(&mut self, consumer: &Consumer, offsets: &SinkOffsets) -> Result<bool> {
+        if offsets.is_empty() {
+            return Ok(true);
+        }
+        self.run.ledger.settle().await;
+        let request = offsets.iter().map(|(partition, offset)| (partition.clone(), OffsetAndMetadata::from(*offset))).collect();
+        let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
+        let reason = match timeout(limit, consumer.commit_sync_offsets(&request)).await {
+            Ok(Ok(())) => return Ok(true),
+            Ok(Err(error)) if matches!(error.code(), Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)) => {
+                return Err(ConnectError::failed(format!("cannot commit offsets: {error}")));
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("the brokers have not answered within offset.flush.timeout.ms, {} ms", limit.as_millis()),
+        };
+        self.run.reporter.warn(&format!("cannot commit offsets for now: {reason}"));
+        Ok(false)
+    }
+
+    /// Commits before partitions go. That cannot wait for a system that is away, so then their next
+    /// owner repeats some records.
+    pub(super) async fn hand_over(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<()> {
+        match self.commit(consumer).await {
+            Err(error) if error.kind() == ErrorKind::Retriable => self.run.reporter.warn(&format!("cannot commit offsets: {error}")),
+            result => result?,
+        }
+        self.forget(partitions).await
+    }
+
+    /// Commits what a task has put before a failure, if it and its dead letters can vouch for that.
+    pub(super) async fn salvage(&mut self, consumer: &Consumer) {
+        if !self.is_sound || self.is_fenced || self.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed) {
+            return;
+        }
+        if let Err(error) = guarded(self.commit(consumer)).await {
+            self.run.reporter.warn(&format!("cannot commit what it has written before its failure: {error}"));
+        }
+    }
+
+    fn unassign(&mut self, partitions: &[TopicPartition]) {
+        partitions.iter().for_each(|partition| _ = self.resets.placed.remove(partition));
+        let mut standing = self.run.reporter.counts.progress.lock();
+        partitions.iter().for_each(|partition| _ = standing.partitions.remove(partition));
+    }
+
+    async fn forget(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        for partition in partitions {
+            self.current.remove(partition);
+            self.confirmed.remove(partition);
+            self.committed.remove(partition);
+            self.beginnings.remove(partition);
+            self.unplaced.remove(partition);
+            self.ceilings.remove(partition);
+        }
+        self.taken.extend_from_slice(partitions);
+        if !partitions.is_empty() {
+            self.is_sound = false;
+            self.task.close(partitions).await?;
+        }
+        self.is_sound = true;
+        Ok(())
+    }
+}
+
+fn pause(consumer: &Consumer, partitions: &[TopicPartition]) {
+    for partition in partitions {
+        // A partition that has been lost since returns no records either.
+        let _ = consumer.pause(std::slice::from_ref(partition));
+    }
+}
+
+fn resume(consumer: &Consumer) {
+    for partition in consumer.paused() {
+        // A partition that has been lost since is not paused either.
+        let _ = consumer.resume(&[partition]);
+    }
+}
+
+impl RebalanceHook for Member<'_> {
+    type Error = PollError;
+
+    async fn on_partitions_revoked(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
+        self.is_in_task.store(true, Ordering::Relaxed);
+        let result = self.hand_over(consumer, partitions).await;
+        self.unassign(partitions);
+        self.is_in_task.store(false, Ordering::Relaxed);
+        result.map_err(PollError::Task)
+    }
+
+    async fn on_partitions_lost(&mut self, _: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
+        self.run.reporter.warn("it has dropped out of its group, so the records since its last commit are read again");
+        self.is_in_task.store(true, Ordering::Relaxed);
+        let result = self.forget(partitions).await;
+        self.unassign(partitions);
+        self.is_in_task.store(false, Ordering::Relaxed);
+        result.map_err(PollError::Task)
+    }
+
+    async fn on_partitions_assigned(&mut self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), PollError> {
+        self.unplaced.extend(partitions.iter().cloned());
+        self.run.reporter.counts.progress.lock().partitions.extend(partitions.iter().map(|it| (it.clone(), Extent::default())));
+        if self.is_holding {
+            pause(consumer, partitions);
+        }
+        Ok(())
+    }
+}

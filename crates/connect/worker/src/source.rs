@@ -1,0 +1,500 @@
+//! Runs a source task, and stores its offsets: after the brokers have the records before them, or in
+//! one transaction with those records (KIP-618).
+//!
+//! Source: `WorkerSourceTask`, `ExactlyOnceWorkerSourceTask`.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use ottla_client::{ErrorCode, Producer};
+use ottla_connect_api::internal::is_envelope;
+use ottla_connect_api::{Config, ConnectError, ErrorKind, Offsets, Record, Result, SourceBatch, SourceConnector, SourceTask, Value};
+use ottla_connect_core::config::{ConnectorConfig, WorkerConfig};
+use ottla_connect_core::plugins::guarded;
+use ottla_connect_core::storage::keyed;
+use ottla_connect_rest::bodies::TargetState;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::aborts;
+use super::beginnings::Beginnings;
+use super::control::Order;
+use super::counts::Count;
+use super::errors::Tries;
+use super::in_flight::{Acknowledged, InFlight, Outcome, Runs};
+use super::offsets::ConnectorOffsets;
+use super::refusals::Refusals;
+use super::restarts::Restarts;
+use super::run::{History, Run};
+use super::source_writer::{Writer, in_transaction};
+use super::status::{RunState, TaskId};
+
+/// The least time between two polls that return nothing, for a task that does not wait itself.
+const SHORTEST_IDLE: Duration = Duration::from_millis(5);
+/// The pause before another try to store where the task begins.
+const BEGINNING_PAUSE: Duration = Duration::from_secs(1);
+const ABORT_LIMIT: Duration = Duration::from_secs(1);
+/// The records after which a transaction ends before its interval, which bounds the task's memory.
+const MAX_TRANSACTION_RECORDS: usize = 500_000;
+
+pub(super) fn transactional_id(worker: &WorkerConfig, id: &TaskId) -> String {
+    format!("{}-{id}", worker.values().string("group.id"))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Boundary {
+    Poll,
+    Interval,
+    Connector,
+}
+
+/// The transactions of an exactly-once task.
+struct Transaction {
+    boundary: Boundary,
+    is_open: bool,
+    records: usize,
+    /// Whether the connector has asked for the end, and has sent no record since.
+    is_complete: bool,
+    written: Vec<Runs>,
+    /// As [`History::suspect_topics`].
+    suspect_topics: Vec<String>,
+}
+
+pub(super) async fn run(
+    run: &Run,
+    id: &TaskId,
+    config: &ConnectorConfig,
+    connector: &dyn SourceConnector,
+    own: &Config,
+    history: &mut History,
+) -> Result<()> {
+    let exactly_once = config.worker.exactly_once();
+    let start = async {
+        let writer = Writer::connect(run, config, exactly_once.then(|| transactional_id(&config.worker, id))).await?;
+        let mut store = run.shared.offsets.of(config, &run.client_id("offsets")).await?;
+        if exactly_once {
+            take_over(run, &writer.producer, history).await?;
+            aborts::check_rights(&writer.producer, &history.suspect_topics).await?;
+        }
+        // Only now has the last transaction of an earlier task ended, one way or the other.
+        let offsets = store.read().await?;
+        store.check_writable().await?;
+        let task = connector.start_task(own, run.context(config, true)?, offsets).await?;
+        Result::<_>::Ok((writer, store, task))
+    };
+    let Some((writer, store, task)) = run.control.unless_ending(start).await.transpose()? else { return Ok(()) };
+    let boundary = match config.values.string("transaction.boundary") {
+        "interval" => Boundary::Interval,
+        "connector" => Boundary::Connector,
+        _ => Boundary::Poll,
+    };
+    let own_interval = "transaction.boundary.interval.ms";
+    let interval = match exactly_once && boundary == Boundary::Interval && config.values.is_set(own_interval) {
+        true => config.values.millis(own_interval),
+        false => config.worker.values().millis("offset.flush.interval.ms"),
+    };
+    let mut source = Source {
+        run,
+        task,
+        writer,
+        store,
+        in_flight: InFlight::default(),
+        refusals: Refusals::new(run, Restarts::of(&config.worker, config.values.originals())),
+        unstored: Offsets::default(),
+        is_covered: true,
+        transaction: exactly_once.then(|| Transaction {
+            boundary,
+            is_open: false,
+            records: 0,
+            is_complete: false,
+            written: Vec::new(),
+            suspect_topics: Vec::new(),
+        }),
+        interval,
+        last_commit: Instant::now(),
+    };
+    let result = guarded(source.work()).await;
+    if result.is_err() {
+        history.repeats_records = !source.salvage().await;
+        history.is_finished = !history.repeats_records && source.task.is_finished();
+        history.suspect_topics = source.transaction.take().map(|transaction| transaction.suspect_topics).unwrap_or_default();
+    }
+    run.reporter.counts.progress.end_run();
+    source.task.stop().await;
+    // This aborts an open transaction, so that readers need not wait for its time limit.
+    source.writer.producer.close(ABORT_LIMIT).await;
+    result
+}
+
+/// Fences all earlier tasks, and makes sure that no later one has started.
+async fn take_over(run: &Run, producer: &Producer, history: &mut History) -> Result<()> {
+    let Some(gate) = &run.gate else { return Err(ConnectError::failed("an exactly-once task has been started without its checks")) };
+    let has_failed = history.has_failed;
+    let mut judge = |result: Result<()>| result.inspect_err(|error| history.is_zombie = error.kind() == ErrorKind::Config);
+    if has_failed {
+        // A task that its successor has fenced must not fence that one in return.
+        judge(gate.verify().await)?;
+    }
+    gate.fence_zombies().await?;
+    producer.init_transactions().await.map_err(|error| in_transaction("cannot begin to use transactions", &error))?;
+    judge(gate.verify().await)
+}
+
+/// Returns when the other system has made a record, if the record tells.
+fn origin_ms(record: &Record) -> Option<i64> {
+    match &record.value.value {
+        Value::Struct(event) if is_envelope(event.schema()) => event.get("source")?.get("ts_ms")?.as_i64(),
+        _ => record.timestamp.filter(|timestamp| *timestamp >= 0),
+    }
+}
+
+struct Source<'a> {
+    run: &'a Run,
+    task: Box<dyn SourceTask>,
+    writer: Writer<'a>,
+    store: ConnectorOffsets<'a>,
+    in_flight: InFlight,
+    refusals: Refusals<'a>,
+    /// The offsets of acknowledged batches, or of those in the open transaction.
+    unstored: Offsets,
+    /// Whether offsets have followed the last record that was sent.
+    is_covered: bool,
+    transaction: Option<Transaction>,
+    interval: Duration,
+    last_commit: Instant,
+}
+
+impl Source<'_> {
+    async fn work(&mut self) -> Result<()> {
+        let (run, mut tries) = (self.run, Tries::of_task());
+        let (mut beginnings, mut must_store) = (Beginnings::new(), false);
+        loop {
+            let order = run.control.order();
+            match order {
+                Order::End(_) => return self.settle().await,
+                // A transaction must not stay open during a pause, so the task first reaches its end.
+                Order::Have(TargetState::Paused | TargetState::Stopped) if self.may_commit() => {
+                    self.settle().await?;
+                    run.rest().await;
+                    continue;
+                }
+                Order::Have(_) => run.reporter.enter(RunState::Running),
+            }
+            if must_store {
+                self.settle().await?;
+                must_store = !self.unstored.is_empty() && self.may_commit();
+                if must_store {
+                    let _ = timeout(BEGINNING_PAUSE, run.control.other_than(order)).await;
+                }
+                continue;
+            }
+            let began = Instant::now();
+            match self.task.poll().await {
+                Ok(batch) => {
+                    (tries, must_store) = (Tries::of_task(), beginnings.has_new(&batch));
+                    if batch.records.is_empty() && batch.offsets.is_empty() && began.elapsed() < SHORTEST_IDLE {
+                        sleep(SHORTEST_IDLE).await;
+                    }
+                    if !self.send(batch).await? {
+                        return self.settle().await;
+                    }
+                }
+                Err(error) => {
+                    let delay = self.writer.errors.pause(&mut tries, error)?;
+                    self.settle().await?;
+                    let _ = timeout(delay, run.control.other_than(order)).await;
+                }
+            }
+            self.collect(InFlight::is_full).await?;
+            if self.is_commit_due() {
+                self.commit().await?;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Returns false if the task had to end before the whole batch was sent.
+    async fn send(&mut self, batch: SourceBatch) -> Result<bool> {
+        let SourceBatch { records, mut offsets, ends_transaction, .. } = batch;
+        let (count, has_offsets, control) = (records.len(), !offsets.is_empty(), &self.run.control);
+        self.run.reporter.counts.add(Count::Records, count);
+        let record_ms = records.last().map(|last| self.run.reporter.counts.progress.polled(count, origin_ms(last)));
+        let Some(encoded) = control.unless_overdue(self.writer.encode(records, &offsets)).await.transpose()? else { return Ok(false) };
+        if control.unless_overdue(self.writer.prepare(&encoded)).await.transpose()?.is_none() {
+            return Ok(false);
+        }
+        if let Some(transaction) = &mut self.transaction {
+            if let Some(record) =
+                encoded.iter().flatten().find(|record| self.store.topic().is_some_and(|(topic, _)| *topic == *record.topic))
+            {
+                return Err(ConnectError::config(format!(
+                    "an exactly-once source cannot write to {}, which has its offsets",
+                    record.topic
+                )));
+            }
+            transaction.is_complete = ends_transaction || (transaction.is_complete && count == 0);
+            transaction.records += count;
+            if count > 0 && !std::mem::replace(&mut transaction.is_open, true) {
+                self.writer.producer.begin_transaction().map_err(|error| in_transaction("cannot begin a transaction", &error))?;
+            }
+        }
+        self.is_covered &= count == 0;
+        let Some(sent) = control.unless_overdue(self.writer.send(encoded)).await.transpose()? else { return Ok(false) };
+        let has_refusals = !sent.refusals.is_empty();
+        self.is_covered |= has_offsets;
+        if self.transaction.is_some() {
+            self.is_covered &= !has_refusals;
+            self.unstored.extend(std::mem::take(&mut offsets));
+        }
+        if count > 0 || !offsets.is_empty() {
+            self.in_flight.push(sent, offsets, record_ms);
+        }
+        if has_refusals {
+            // No later record may overtake those that the producer has not taken.
+            self.collect(|in_flight| !in_flight.is_empty()).await?;
+        }
+        Ok(true)
+    }
+
+    /// Handles the batches that the brokers have acknowledged. It waits for more while `must_wait`
+    /// holds, unless the task is overdue.
+    async fn collect(&mut self, must_wait: fn(&InFlight) -> bool) -> Result<()> {
+        let patience = self.writer.patience;
+        loop {
+            let next = match must_wait(&self.in_flight) {
+                true => self.run.control.unless_overdue(timeout(patience, self.in_flight.next())).await,
+                false => self.in_flight.next().now_or_never().map(Ok),
+            };
+            let acknowledged = match next {
+                Some(Ok(Some(acknowledged))) => acknowledged,
+                Some(Err(_)) => {
+                    self.warn_of_delay();
+                    continue;
+                }
+                Some(Ok(None)) | None => {
+                    // A source with few records never has to wait for them.
+                    if self.in_flight.is_late(patience) {
+                        self.warn_of_delay();
+                    }
+                    return Ok(());
+                }
+            };
+            if acknowledged.outcome.refusals.is_empty() {
+                self.accept(acknowledged).await?;
+            } else {
+                Box::pin(self.recover(acknowledged)).await?;
+            }
+        }
+    }
+
+    fn warn_of_delay(&self) {
+        self.run.reporter.warn(&format!(
+            "the brokers have not acknowledged a record within {} ms; check that its topic exists and is available",
+            self.writer.patience.as_millis()
+        ));
+    }
+
+    fn count_written(&self, batch: &Acknowledged) {
+        let (written, counts) = (&batch.outcome.written, &self.run.reporter.counts);
+        let arrived = written.iter().flatten().count();
+        counts.add(Count::Written, arrived);
+        counts.progress.acknowledged(written.len(), batch.record_ms.filter(|_| arrived > 0));
+    }
+
+    async fn accept(&mut self, batch: Acknowledged) -> Result<()> {
+        self.count_written(&batch);
+        let written = batch.outcome.written;
+        self.refusals.release(&batch.offsets);
+        self.unstored.extend(batch.offsets);
+        match &mut self.transaction {
+            _ if written.is_empty() => {}
+            Some(transaction) => transaction.written.push(Runs::new(&written)),
+            None => self.task.written(&written).await?,
+        }
+        Ok(())
+    }
+
+    /// Handles a batch that lacks records. If the task fails or has to end meanwhile, all later batches
+    /// are dropped, because their offsets lie after the missing records.
+    async fn recover(&mut self, mut first: Acknowledged) -> Result<()> {
+        if self.transaction.is_some() {
+            self.is_covered = false;
+            return self.find_refusal(vec![first.outcome]).await.map_or(Ok(()), Err);
+        }
+        let (mut later, was_covered) = (std::mem::take(&mut self.in_flight), std::mem::replace(&mut self.is_covered, false));
+        self.writer.sort_out(&mut first.outcome)?;
+        let mut batches = vec![first];
+        if !batches[0].outcome.refusals.is_empty() {
+            while !later.is_empty() {
+                let Some(mut next) = self.run.control.unless_overdue(later.next()).await.flatten() else { return Ok(()) };
+                self.writer.sort_out(&mut next.outcome)?;
+                batches.push(next);
+            }
+            if !self.refusals.hold_back(&mut *self.task, &mut batches) {
+                if !self.unstored.is_empty() {
+                    self.store_offsets().await?;
+                }
+                if !self.refusals.resend(&mut self.writer, &mut batches).await? {
+                    return Ok(());
+                }
+            }
+        }
+        (self.in_flight, self.is_covered) = (later, was_covered);
+        for batch in batches {
+            self.accept(batch).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the refusal that has ended a transaction. It is in these batches or in a later one.
+    async fn find_refusal(&mut self, mut outcomes: Vec<Outcome>) -> Option<ConnectError> {
+        let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
+        let later = async {
+            while let Some(batch) = self.in_flight.next().await {
+                outcomes.push(batch.outcome);
+            }
+        };
+        let _ = self.run.control.unless_ending(timeout(limit, later)).await;
+        self.transaction.as_mut()?.suspect_topics = aborts::suspects(&outcomes);
+        aborts::cause(&outcomes)
+    }
+
+    /// Returns whether a commit now would leave no record in a transaction without its offsets.
+    fn may_commit(&self) -> bool {
+        self.transaction
+            .as_ref()
+            .is_none_or(|it| !it.is_open || (self.is_covered && (it.boundary != Boundary::Connector || it.is_complete)))
+    }
+
+    fn is_commit_due(&self) -> bool {
+        let is_time = self.last_commit.elapsed() >= self.interval;
+        let is_wanted = self.transaction.as_ref().map_or(is_time, |transaction| match transaction.boundary {
+            Boundary::Poll => true,
+            Boundary::Interval => is_time || transaction.records >= MAX_TRANSACTION_RECORDS,
+            Boundary::Connector => is_time || transaction.is_complete,
+        });
+        is_wanted && !self.unstored.is_empty() && self.may_commit()
+    }
+
+    /// Commits all that can be committed, before the task rests or ends.
+    async fn settle(&mut self) -> Result<()> {
+        self.collect(|in_flight| !in_flight.is_empty()).await?;
+        if !self.unstored.is_empty() && self.may_commit() { self.commit().await } else { Ok(()) }
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        if self.transaction.is_none() {
+            return self.store_offsets().await;
+        }
+        self.last_commit = Instant::now();
+        self.run.ledger.settle().await;
+        if let Err(error) = self.commit_transaction().await {
+            return Err(self.find_refusal(Vec::new()).await.unwrap_or(error));
+        }
+        self.collect(|in_flight| !in_flight.is_empty()).await?;
+        for runs in self.transaction.as_mut().map(|transaction| std::mem::take(&mut transaction.written)).unwrap_or_default() {
+            self.task.written(&runs.written()).await?;
+        }
+        self.confirm_stored().await
+    }
+
+    /// Commits for a task without transactions.
+    async fn store_offsets(&mut self) -> Result<()> {
+        self.last_commit = Instant::now();
+        self.run.ledger.settle().await;
+        match self.store.write(&self.unstored).await {
+            Ok(()) => self.confirm_stored().await,
+            Err(error) if error.kind() == ErrorKind::Retriable => {
+                self.run.reporter.warn(&format!("cannot store offsets for now: {error}"));
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn confirm_stored(&mut self) -> Result<()> {
+        self.run.reporter.counts.progress.committed();
+        self.copy_to_worker().await;
+        let stored = std::mem::take(&mut self.unstored);
+        match self.task.commit(&stored).await {
+            Err(error) if error.kind() == ErrorKind::Retriable => self.run.reporter.warn(&error.to_string()),
+            result => result?,
+        }
+        Ok(())
+    }
+
+    /// Follows each write of `unstored`, so that the connector can go back to the worker's topic.
+    async fn copy_to_worker(&mut self) {
+        if let Err(error) = self.store.copy_to_worker(&self.unstored).await {
+            self.run.reporter.warn(&format!("the offsets are stored, but their copy in the worker's topic is not: {error}"));
+        }
+    }
+
+    async fn commit_transaction(&mut self) -> Result<()> {
+        let (Some(transaction), Some((topic, partitions))) = (&mut self.transaction, self.store.topic()) else { return Ok(()) };
+        let (producer, failed) = (&self.writer.producer, |error| in_transaction("cannot commit a transaction", &error));
+        if !std::mem::replace(&mut transaction.is_open, true) {
+            producer.begin_transaction().map_err(failed)?;
+        }
+        for record in self.store.records(&self.unstored) {
+            // The commit fails unless the brokers have this record.
+            producer.send(keyed(topic, partitions, &record)).await.map_err(failed)?;
+        }
+        producer.commit_transaction().await.map_err(failed)?;
+        (transaction.is_open, transaction.is_complete, transaction.records) = (false, false, 0);
+        Ok(())
+    }
+
+    /// Stores the offsets of what has arrived, after a failure. Returns whether they cover all that
+    /// was sent.
+    async fn salvage(&mut self) -> bool {
+        let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
+        self.run.ledger.settle().await;
+        if let Some(transaction) = &self.transaction {
+            // An offset without records opens no transaction, and may say why the task has failed.
+            let has_records = transaction.is_open;
+            let is_due = (has_records || !self.unstored.is_empty()) && self.may_commit();
+            // The commit fails if the brokers lack a record, or if the task has been fenced.
+            let is_committed = is_due && matches!(timeout(limit, self.commit_transaction()).await, Ok(Ok(())));
+            if is_committed {
+                self.run.reporter.counts.progress.committed();
+                self.copy_to_worker().await;
+            }
+            return is_committed || !has_records;
+        }
+        let has_arrived = timeout(limit, Box::pin(self.drain())).await.unwrap_or(false);
+        self.run.ledger.settle().await;
+        let is_stored = self.unstored.is_empty() || self.store.write(&self.unstored).await.is_ok();
+        if is_stored && !self.unstored.is_empty() {
+            self.run.reporter.counts.progress.committed();
+            self.copy_to_worker().await;
+        }
+        has_arrived && is_stored && self.is_covered
+    }
+
+    /// Takes the offsets of the batches in flight, without a call of the task, which has failed.
+    /// Returns whether each record has arrived or is skipped.
+    async fn drain(&mut self) -> bool {
+        let mut waiting = Vec::new();
+        while let Some(mut batch) = self.in_flight.next().await {
+            let is_tolerated = self.writer.sort_out(&mut batch.outcome).is_ok();
+            // Only those that were refused beside a bad record will arrive at another try.
+            if !is_tolerated || batch.outcome.refusals.iter().any(|refusal| !refusal.error.is(ErrorCode::InvalidRecord)) {
+                return false;
+            }
+            if waiting.is_empty() && batch.outcome.refusals.is_empty() {
+                self.count_written(&batch);
+                self.unstored.extend(batch.offsets);
+            } else {
+                waiting.push(batch);
+            }
+        }
+        if !self.refusals.resend(&mut self.writer, &mut waiting).await.unwrap_or(false) {
+            return false;
+        }
+        for batch in waiting {
+            self.count_written(&batch);
+            self.unstored.extend(batch.offsets);
+        }
+        true
+    }
+}

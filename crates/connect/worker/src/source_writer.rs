@@ -1,0 +1,287 @@
+//! Converts the batches of a source, and hands them to its producer.
+//!
+//! Source: `AbstractWorkerSourceTask.sendRecords`.
+
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use ottla_client::{ClientConfig, ClientError, ClientKind, ErrorCode, Producer, ProducerRecord};
+use ottla_connect_api::{ConnectError, ErrorKind, Offsets, Record, Result};
+use ottla_connect_core::config::ConnectorConfig;
+use ottla_connect_core::storage::failure;
+use ottla_wire::common::topic_name;
+
+use super::errors::{Errors, StageError, Tries};
+use super::in_flight::{Outcome, Refusal, Sent};
+use super::restarts::Restarts;
+use super::run::Run;
+use super::stages::{Encoded, Stages};
+use super::topics::NewTopics;
+
+const PRODUCER: &str = "org.apache.kafka.clients.producer.KafkaProducer";
+const LEAST_PATIENCE: Duration = Duration::from_secs(1);
+
+pub(super) struct Writer<'a> {
+    run: &'a Run,
+    pub(super) producer: Producer,
+    pub(super) errors: Errors,
+    /// How long the brokers may take before the status says so.
+    pub(super) patience: Duration,
+    stages: Stages,
+    new_topics: Option<NewTopics>,
+    client: ClientConfig,
+    max_request_size: usize,
+    is_transactional: bool,
+    /// Whether the task tries refused records again, and does not fail over them.
+    keeps_refused: bool,
+    /// The last topic whose name was found valid.
+    valid_topic: Option<Arc<str>>,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) async fn connect(run: &'a Run, config: &ConnectorConfig, transactional_id: Option<String>) -> Result<Writer<'a>> {
+        let stages = Stages::new(config)?;
+        let mut properties = config.clients().properties(ClientKind::Producer, &run.client_id("producer"))?;
+        let is_transactional = transactional_id.is_some();
+        if let Some(id) = transactional_id {
+            properties.extend([("transactional.id".to_owned(), id), ("enable.idempotence".to_owned(), "true".to_owned())]);
+        }
+        let client = config.clients().config_with(ClientKind::Producer, &properties)?;
+        Ok(Writer {
+            run,
+            producer: Producer::connect(&client).await.map_err(|error| failure("cannot connect to the brokers", &error))?,
+            errors: Errors::new(&config.values, run.reporter.clone()),
+            patience: client.millis("request.timeout.ms").max(LEAST_PATIENCE),
+            stages,
+            new_topics: NewTopics::open(run, config).await?,
+            max_request_size: client.size("max.request.size"),
+            client,
+            is_transactional,
+            keeps_refused: Restarts::of(&config.worker, config.values.originals()).is_enabled,
+            valid_topic: None,
+        })
+    }
+
+    /// Replaces a producer that this error has ended for good. No record may be in flight.
+    pub(super) async fn renew_after(&mut self, error: &ClientError) {
+        let has_ended =
+            error.is(ErrorCode::ClusterAuthorizationFailed) || error.is(ErrorCode::ProducerFenced) || error.is_unsupported_version();
+        // Without a new one, the next try meets the same error and comes here again.
+        if has_ended && let Ok(new) = Producer::connect(&self.client).await {
+            std::mem::replace(&mut self.producer, new).close(Duration::ZERO).await;
+        }
+    }
+
+    /// Converts a whole batch before any of it is sent. Offsets cover whole batches, so a task that
+    /// fails over a record would otherwise write those before it again at each restart.
+    pub(super) async fn encode(&mut self, records: Vec<Record>, offsets: &Offsets) -> Result<Vec<Option<Encoded>>> {
+        let mut batch = Vec::with_capacity(records.len());
+        let is_transformed = self.stages.has_transforms();
+        // A source tells only where its batch ends.
+        let end = LazyLock::new(|| offsets.iter().next().map(|(_, offset)| serde_json::Value::Object(offset.clone()).to_string()));
+        for record in records {
+            let record = if is_transformed { self.transform(record).await? } else { Some(record) };
+            let (mut encoded, mut tries) = (None, Tries::default());
+            while let Some(record) = &record {
+                match self.stages.encode(record).await.and_then(|encoded| self.check(encoded)) {
+                    Ok(checked) => encoded = Some(checked),
+                    Err(failure) => match self.recover(&mut tries, &record.topic, Some(record), failure).await? {
+                        true => continue,
+                        false => break,
+                    },
+                }
+                break;
+            }
+            batch.push(encoded);
+            for discrepancy in self.stages.take_discrepancies() {
+                self.run.ledger.record(&discrepancy, end.as_ref().map(|end| end as _));
+            }
+        }
+        self.stages.take_warnings().for_each(|warning| self.run.reporter.warn(&warning));
+        Ok(batch)
+    }
+
+    async fn transform(&mut self, mut record: Record) -> Result<Option<Record>> {
+        let mut tries = Tries::default();
+        loop {
+            let (topic, copy) = (record.topic.clone(), self.errors.needs_record().then(|| record.clone()));
+            let failure = match self.stages.transform(record, None) {
+                Ok(record) => return Ok(record),
+                Err(failure) => failure,
+            };
+            match (self.recover(&mut tries, &topic, copy.as_ref(), failure).await?, copy) {
+                (true, Some(copy)) => record = copy,
+                _ => return Ok(None),
+            }
+        }
+    }
+
+    /// Refuses what no broker takes, while the record can still be skipped without harm.
+    fn check(&mut self, mut encoded: Encoded) -> Result<Encoded, StageError> {
+        let refuse = |reason| Err(StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: ConnectError::data(reason) });
+        if self.valid_topic.as_ref() != Some(&encoded.topic) {
+            // A config makes the name, so tolerating it would skip all records of a file or a table.
+            topic_name::validate(&encoded.topic).map_err(|reason| StageError {
+                stage: "KAFKA_PRODUCE",
+                class: PRODUCER,
+                error: ConnectError::config(format!("{reason}. Change the connector's topic, or rename it with the transform RegexRouter")),
+            })?;
+            self.valid_topic = Some(encoded.topic.clone());
+        }
+        encoded.timestamp = encoded.timestamp.filter(|timestamp| *timestamp != -1);
+        match (encoded.size(), encoded.timestamp, encoded.partition) {
+            (size, ..) if size > self.max_request_size => {
+                refuse(format!("it has {size} bytes, and producer.override.max.request.size allows {}", self.max_request_size))
+            }
+            (_, Some(timestamp @ ..0), _) => refuse(format!("its timestamp is {timestamp}")),
+            (_, _, Some(partition @ ..0)) => refuse(format!("its partition is {partition}")),
+            _ => Ok(encoded),
+        }
+    }
+
+    /// Returns true after a pause before another try, and false if the record is skipped.
+    async fn recover(&mut self, tries: &mut Tries, topic: &str, record: Option<&Record>, failure: StageError) -> Result<bool> {
+        if failure.error.kind() != ErrorKind::Data {
+            tokio::time::sleep(self.errors.pause(tries, failure.error)?).await;
+            return Ok(true);
+        }
+        let shown = |record: &Record| {
+            format!(", where source record is {{topic='{topic}', key={}, value={}}}", record.key.value, record.value.value)
+        };
+        self.skip(topic, &|| record.map(shown).unwrap_or_default(), &failure).map(|()| false)
+    }
+
+    /// Fails unless the user tolerates a bad record.
+    fn skip(&mut self, topic: &str, details: &dyn Fn() -> String, failure: &StageError) -> Result<()> {
+        self.errors.reject(&format!("a record for {topic}"), details, failure)?;
+        self.run.ledger.record_skipped(
+            topic,
+            "the worker's log has the cause; errors.tolerance=none stops at such a record".to_owned(),
+            None,
+        );
+        Ok(())
+    }
+
+    /// Creates the topics that a batch needs.
+    pub(super) async fn prepare(&mut self, batch: &[Option<Encoded>]) -> Result<()> {
+        let mut last = None;
+        for topic in batch.iter().flatten().map(|record| &record.topic) {
+            if last.replace(topic) == Some(topic) {
+                continue;
+            }
+            if let Some(new_topics) = &mut self.new_topics {
+                new_topics.ensure(topic).await?;
+            }
+        }
+        self.run.uses_topics(&mut batch.iter().flatten().map(|record| &record.topic));
+        Ok(())
+    }
+
+    /// Hands records to the producer, but none after one of the same topic that it does not take. In a
+    /// transaction it stops at that one.
+    pub(super) async fn send(&mut self, records: Vec<Option<Encoded>>) -> Result<Sent> {
+        let (mut deliveries, mut refusals, mut bytes) = (Vec::with_capacity(records.len()), Vec::new(), 0);
+        let mut closed = HashMap::<Arc<str>, ClientError>::new();
+        for (index, record) in records.iter().enumerate() {
+            deliveries.push(None);
+            let Some(record) = record else { continue };
+            bytes += record.size();
+            let Encoded { topic, partition, timestamp, key, value, headers } = record;
+            if !closed.is_empty()
+                && let Some(error) = closed.get(topic)
+            {
+                refusals.push(Refusal { index, partition: None, error: error.clone() });
+                continue;
+            }
+            let (partition, timestamp, key, value) = (*partition, *timestamp, key.as_deref(), value.as_deref());
+            match self.producer.send(ProducerRecord { topic, partition, timestamp, key, value, headers }).await {
+                Ok(delivery) => deliveries[index] = Some(delivery),
+                Err(error) if self.is_transactional => {
+                    refusals.push(Refusal { index, partition: None, error });
+                    break;
+                }
+                Err(error) => {
+                    if self.keeps(topic, &error)? {
+                        closed.insert(topic.clone(), error.clone());
+                        refusals.push(Refusal { index, partition: None, error });
+                    }
+                }
+            }
+        }
+        Ok(Sent { records, deliveries, refusals, bytes })
+    }
+
+    /// Leaves only the refusals whose records get another try.
+    pub(super) fn sort_out(&mut self, outcome: &mut Outcome) -> Result<()> {
+        for refusal in std::mem::take(&mut outcome.refusals) {
+            if self.keeps(outcome.topic_of(&refusal), &refusal.error)? {
+                outcome.refusals.push(refusal);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a refused record gets another try. One that the brokers will never take is
+    /// skipped, if the user tolerates that.
+    ///
+    /// Differs: Java then skips after any error, such as a missing right to write.
+    fn keeps(&mut self, topic: &str, error: &ClientError) -> Result<bool> {
+        let is_bad = is_of_bad_record(error);
+        // It has only shared a batch with a bad record, so it arrives at its next try without a pause.
+        if !is_bad && error.is(ErrorCode::InvalidRecord) {
+            return Ok(true);
+        }
+        // Only a new task reads its secrets again.
+        if !is_bad && self.keeps_refused && error.authentication().is_none() {
+            return Ok(true);
+        }
+        if !is_bad {
+            return Err(unwritten(topic, error));
+        }
+        let failure = StageError { stage: "KAFKA_PRODUCE", class: PRODUCER, error: bad_record(error) };
+        self.skip(topic, &String::new, &failure).map(|()| false)
+    }
+}
+
+/// Returns whether the brokers will never take a record, because of its content.
+pub(super) fn is_of_bad_record(error: &ClientError) -> bool {
+    match error.code() {
+        // The producer splits a batch that is too large as a message, but not one that is too large
+        // for a segment, so `RecordListTooLarge` also strikes good records.
+        Some(ErrorCode::MessageTooLarge | ErrorCode::InvalidTimestamp) => true,
+        // A broker refuses the good records in the batch of a bad one with the same code.
+        Some(ErrorCode::InvalidRecord) => !error.to_string().contains("others in its batch"),
+        _ => false,
+    }
+}
+
+/// Adds the cure to the refusal of a bad record.
+pub(super) fn bad_record(error: &ClientError) -> ConnectError {
+    let cure = match error.code() {
+        Some(ErrorCode::MessageTooLarge) => {
+            ". To keep the record, set producer.override.compression.type=gzip (in MirrorMaker's file after SOURCE->TARGET.) if it \
+             fits when compressed, or else raise the topic's max.message.bytes"
+        }
+        Some(ErrorCode::InvalidTimestamp) => {
+            ". To keep the record, raise the topic's message.timestamp.before.max.ms or message.timestamp.after.max.ms"
+        }
+        _ => "",
+    };
+    ConnectError::data(format!("{}{cure}", error.to_string().trim_end_matches('.')))
+}
+
+pub(super) fn unwritten(topic: &str, error: &ClientError) -> ConnectError {
+    ConnectError::failed(format!("cannot write to {topic}: {}", error.to_string().trim_end_matches('.')))
+}
+
+/// Returns the error of a task whose transaction cannot go on.
+pub(super) fn in_transaction(doing: impl std::fmt::Display, error: &ClientError) -> ConnectError {
+    let advice = match error.code() {
+        Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidTxnState) => {
+            ". Either a newer task has started, or the transaction took longer than producer.override.transaction.timeout.ms"
+        }
+        _ => "",
+    };
+    ConnectError::failed(format!("{doing}: {}{advice}", error.to_string().trim_end_matches('.')))
+}

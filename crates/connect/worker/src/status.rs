@@ -1,0 +1,66 @@
+//! What a worker reports about its connectors and tasks, and the states that they can be told to
+//! have.
+//!
+//! Source: `ConnectorTaskId`, `TargetState`, `AbstractStatus`, `TaskStatus.Listener`.
+
+use std::fmt;
+
+use ottla_connect_api::Properties;
+use ottla_connect_core::storage::LastError;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TaskId {
+    pub connector: String,
+    pub task: u32,
+}
+
+impl TaskId {
+    pub fn new(connector: impl Into<String>, task: u32) -> TaskId {
+        TaskId { connector: connector.into(), task }
+    }
+}
+
+impl fmt::Display for TaskId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.connector, self.task)
+    }
+}
+
+/// The states that a worker reports. `Unassigned` follows a stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunState {
+    Unassigned,
+    Running,
+    Paused,
+    Stopped,
+    Failed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    pub state: RunState,
+    /// The error, if the state is `Failed`.
+    pub trace: Option<String>,
+    /// Always `None` with `KAFKA_CLI_COMPAT=4.3`.
+    pub last_error: Option<LastError>,
+}
+
+/// Gets the worker's news. Its methods run on the worker's tasks, so they must not wait, nor call
+/// the worker.
+pub trait StatusListener: Send + Sync {
+    fn on_connector(&self, connector: &str, report: Report);
+
+    fn on_task(&self, task: &TaskId, report: Report);
+
+    /// Reports a topic that a task uses. It is called again for each batch, so that the topic
+    /// returns after a reset, and never with `topic.tracking.enable=false`.
+    fn on_topic(&self, task: &TaskId, topic: &str);
+
+    /// Reports the fingerprint of the resolved config with which a connector starts or resumes.
+    fn on_secrets(&self, connector: &str, fingerprint: u64);
+
+    /// Reports the complete configs of a connector's tasks, with references unresolved: each time
+    /// that the connector starts or resumes, and when they change. A connector that is paused or
+    /// stopped reports none.
+    fn on_task_configs(&self, connector: &str, configs: Vec<Properties>);
+}

@@ -1,0 +1,75 @@
+//! Runs a connector or task, and starts it again after a failure.
+//!
+//! Differs: in Java, what has failed stays failed until a user restarts it.
+
+use ottla_connect_api::Result;
+use ottla_connect_api::internal::Factory;
+use ottla_connect_core::config::Resolved;
+use ottla_connect_core::plugins::guarded;
+use ottla_connect_rest::bodies::TargetState;
+use tokio::time::{Instant, timeout};
+
+use super::admission::admit;
+use super::control::Order;
+use super::reporter::Subject;
+use super::restarts::Restarts;
+use super::run::{History, Run};
+use super::{connector, sink, source};
+
+pub(super) async fn supervise(run: Run) {
+    let mut restarts: Option<Restarts> = None;
+    let mut history = History::default();
+    run.reporter.watch_start();
+    while run.rest().await {
+        let Some(seat) = admit(&run).await else { continue };
+        let began = Instant::now();
+        history.repeats_records = false;
+        let outcome = guarded(attempt(&run, &mut history)).await;
+        drop(seat);
+        let Err(error) = outcome else { continue };
+        if run.control.is_ending() {
+            return run.reporter.warn(&format!("it has failed while it stopped: {error}"));
+        }
+        history.has_failed = true;
+        let restarts = match &mut restarts {
+            Some(restarts) => restarts,
+            none => none.insert(Restarts::new(&run).await),
+        };
+        let next = restarts.after(&error, &history, began.elapsed());
+        run.reporter.fail(&error, &next.map_or_else(str::to_owned, |delay| format!("it restarts by itself in {} ms", delay.as_millis())));
+        let mut order = run.control.order();
+        if let Ok(delay) = next {
+            let _ = timeout(delay, run.control.other_than(order)).await;
+            continue;
+        }
+        // Users must be able to stop a failed connector, because only then can they change offsets.
+        while let Order::Have(target) = order
+            && (target != TargetState::Stopped || matches!(run.reporter.subject, Subject::Task(_)))
+        {
+            order = run.control.other_than(order).await;
+        }
+        if matches!(order, Order::End(_)) {
+            return;
+        }
+    }
+}
+
+async fn attempt(run: &Run, history: &mut History) -> Result<()> {
+    let config = run.load().await?;
+    let Subject::Task(id) = &run.reporter.subject else { return connector::run(run, &config).await };
+    let mut resolved = Resolved::new(&config.worker, &run.task_config).await?.complete()?;
+    resolved.redactor.extend(&config.redactor);
+    run.reporter.set_redactor(resolved.redactor);
+    resolved.properties.extend(config.converter_classes());
+    // A slow sink must know how long its group waits for it, also if the worker has set that.
+    if let (Factory::Sink(_), Some(ms)) = (&config.plugin.factory, config.worker.values().originals().get("consumer.max.poll.interval.ms"))
+    {
+        resolved.properties.entry("consumer.override.max.poll.interval.ms".to_owned()).or_insert_with(|| ms.clone());
+    }
+    let own = config.of_task(&resolved.properties)?;
+    match &config.plugin.factory {
+        Factory::Source(make) => Box::pin(source::run(run, id, &config, &*make(), &own, history)).await,
+        Factory::Sink(make) => Box::pin(sink::run(run, id, &config, &*make(), &own, history)).await,
+        _ => unreachable!("a connector is found by its type"),
+    }
+}

@@ -1,0 +1,62 @@
+//! Creates the topics that a task writes to.
+//!
+//! Source: `AbstractWorkerSourceTask.maybeCreateTopic`, `DeadLetterQueueReporter.createAndSetup`.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use ottla_client::admin::NewTopic;
+use ottla_client::cluster::AutoCreate;
+use ottla_client::{Admin, ClientKind, ErrorCode};
+use ottla_connect_api::Result;
+use ottla_connect_core::config::{ConnectorConfig, TopicCreation};
+use ottla_connect_core::storage::failure;
+
+use super::run::Run;
+
+pub(super) async fn connect_admin(config: &ConnectorConfig, client_id: &str) -> Result<Admin> {
+    let config = config.clients().config(ClientKind::Admin, client_id)?;
+    Admin::connect(&config).await.map_err(|error| failure("cannot connect to the brokers", &error))
+}
+
+/// Looks first, because a user who may write to a topic need not be allowed to create it.
+pub(super) async fn is_missing(admin: &Admin, name: &str) -> Result<bool> {
+    match admin.cluster().topic(name, AutoCreate::Never).await {
+        Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(true),
+        found => found.map(|_| false).map_err(|error| failure(format_args!("cannot look up the topic {name}"), &error)),
+    }
+}
+
+pub(super) async fn create(admin: &Admin, topic: NewTopic) -> Result<()> {
+    let name = topic.name.clone();
+    match admin.create_topics(&[topic], false).await.remove(&name) {
+        Some(Err(error)) if error.is(ErrorCode::TopicAlreadyExists) => {}
+        Some(Err(error)) => return Err(failure(format_args!("cannot create the topic {name}"), &error)),
+        _ => tracing::info!("created the topic {name}"),
+    }
+    Ok(())
+}
+
+/// The topics of a source that has `topic.creation.` keys.
+pub(super) struct NewTopics {
+    admin: Admin,
+    creation: TopicCreation,
+    known: HashSet<Arc<str>>,
+}
+
+impl NewTopics {
+    pub(super) async fn open(run: &Run, config: &ConnectorConfig) -> Result<Option<NewTopics>> {
+        let Some(creation) = config.topic_creation()? else { return Ok(None) };
+        Ok(Some(NewTopics { admin: connect_admin(config, &run.client_id("adminclient")).await?, creation, known: HashSet::new() }))
+    }
+
+    pub(super) async fn ensure(&mut self, name: &Arc<str>) -> Result<()> {
+        if !self.known.contains(name) {
+            if is_missing(&self.admin, name).await? {
+                create(&self.admin, self.creation.new_topic(name)).await?;
+            }
+            self.known.insert(name.clone());
+        }
+        Ok(())
+    }
+}

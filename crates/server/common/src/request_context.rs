@@ -1,0 +1,207 @@
+//! Everything about a request that is not in its body: the client, the connection and the request's
+//! header.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use ottla_replication::partition::succession::LeaderPatience;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
+use tokio::task::AbortHandle;
+
+use crate::account::Account;
+use crate::remembered::RememberedRights;
+pub use ottla_security::principal::Principal;
+use ottla_security::security_protocol::SecurityProtocol;
+
+/// The context of one request. It is cheap to create, because strings that live as long as the
+/// connection are shared.
+#[derive(Clone, Debug)]
+pub struct RequestContext {
+    #[doc(hidden)]
+    pub api: Api,
+    /// It is [`ApiKey::LATER`] for an API that is newer than Kafka 4.3.
+    pub api_key: ApiKey,
+    pub api_version: i16,
+    pub correlation_id: i32,
+    /// The client's name for itself. Some clients send null.
+    pub client_id: Option<String>,
+    pub client_address: SocketAddr,
+    /// The name of the listener that accepted the connection, such as `PLAINTEXT`.
+    pub listener_name: Arc<str>,
+    #[doc(hidden)]
+    pub listener_kind: ListenerKind,
+    /// The APIs that the listener serves, in the order of their keys.
+    #[doc(hidden)]
+    pub served_apis: &'static [ApiVersion],
+    pub principal: Arc<Principal>,
+    #[doc(hidden)]
+    pub security_protocol: SecurityProtocol,
+    /// Whether the client has logged in with a delegation token.
+    #[doc(hidden)]
+    pub token_authenticated: bool,
+    pub connection: Arc<ConnectionFacts>,
+    /// The size of the request without its length field.
+    pub request_bytes: usize,
+    /// Counts what the request uses. `None` if nobody has a quota.
+    #[doc(hidden)]
+    pub account: Option<Arc<Account>>,
+    /// How long the request has waited for other replicas or for data so far.
+    pub waited: Waited,
+    /// Exists if a broker has forwarded the request to this controller. It becomes true if this
+    /// node is not the active controller, which the Envelope must say instead of the response.
+    #[doc(hidden)]
+    pub forwarded: Option<Arc<AtomicBool>>,
+}
+
+/// What all requests of a connection have in common.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct Peer {
+    pub address: SocketAddr,
+    pub listener_name: Arc<str>,
+    pub listener_kind: ListenerKind,
+    /// The APIs that the listener serves, in the order of their keys.
+    pub served_apis: &'static [ApiVersion],
+    pub principal: Arc<Principal>,
+    pub security_protocol: SecurityProtocol,
+    /// Whether the client has logged in with a delegation token.
+    pub token_authenticated: bool,
+    pub connection: Arc<ConnectionFacts>,
+}
+
+/// Whether a listener belongs to the broker or to the controller. `controller.listener.names` names
+/// those of the controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum ListenerKind {
+    Broker,
+    Controller,
+}
+
+/// A duration that can be increased through a shared reference.
+#[derive(Debug, Default)]
+pub struct Waited(AtomicU64);
+
+impl Waited {
+    pub fn add(&self, wait: Duration) {
+        self.0.fetch_add(u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    pub fn duration(&self) -> Duration {
+        Duration::from_nanos(self.0.load(Ordering::Relaxed))
+    }
+}
+
+impl Clone for Waited {
+    fn clone(&self) -> Waited {
+        Waited(AtomicU64::new(self.0.load(Ordering::Relaxed)))
+    }
+}
+
+impl RequestContext {
+    /// Marks the request of another node, which no quota for clients may hold back.
+    #[doc(hidden)]
+    pub fn exempt_from_quotas(&self) {
+        self.account.iter().for_each(|account| account.exempt());
+    }
+
+    /// Returns the client's host as Kafka shows it in descriptions of groups, such as `/127.0.0.1`.
+    pub fn client_host(&self) -> String {
+        format!("/{}", self.client_address.ip())
+    }
+}
+
+/// Facts about a connection that become known while it is open.
+#[derive(Debug, Default)]
+pub struct ConnectionFacts {
+    /// The time of the last request, or `None` until a task serves the connection.
+    last_used: Mutex<Option<Instant>>,
+    /// The task that serves the connection.
+    task: OnceLock<AbortHandle>,
+    /// The name and the version that the client sent in ApiVersions.
+    software: OnceLock<(String, String)>,
+    /// The identifier under which the client sends its metrics.
+    telemetry_instance: Mutex<Option<Uuid>>,
+    #[doc(hidden)]
+    pub rights: RememberedRights,
+    #[doc(hidden)]
+    pub leader_patience: LeaderPatience,
+    /// Whether the newest request is a produce request that has appended all its records, and waits
+    /// for a sync or the replicas.
+    produce_waits: AtomicBool,
+    /// Whether the newest Fetch came from a follower.
+    fetches_as_follower: AtomicBool,
+}
+
+impl ConnectionFacts {
+    /// Notes that `task` serves the connection from now on.
+    #[doc(hidden)]
+    pub fn begin(&self, now: Instant, task: AbortHandle) {
+        self.last_used.lock().get_or_insert(now);
+        let _ = self.task.set(task);
+    }
+
+    /// Notes that a request has arrived.
+    #[doc(hidden)]
+    pub fn used(&self, at: Instant) {
+        *self.last_used.lock() = Some(at);
+    }
+
+    #[doc(hidden)]
+    pub fn set_produce_waits(&self, waits: bool) {
+        self.produce_waits.store(waits, Ordering::Relaxed);
+    }
+
+    #[doc(hidden)]
+    pub fn produce_waits(&self) -> bool {
+        self.produce_waits.load(Ordering::Relaxed)
+    }
+
+    #[doc(hidden)]
+    pub fn set_fetches_as_follower(&self, is_follower: bool) {
+        self.fetches_as_follower.store(is_follower, Ordering::Relaxed);
+    }
+
+    #[doc(hidden)]
+    pub fn fetches_as_follower(&self) -> bool {
+        self.fetches_as_follower.load(Ordering::Relaxed)
+    }
+
+    #[doc(hidden)]
+    pub fn last_used(&self) -> Option<Instant> {
+        *self.last_used.lock()
+    }
+
+    /// Ends the connection, even during a request. Returns false if it has already ended.
+    #[doc(hidden)]
+    pub fn close(&self) -> bool {
+        let open = self.task.get().filter(|task| !task.is_finished());
+        open.inspect(|task| task.abort()).is_some()
+    }
+
+    /// Sets the client's name and version. Only the first call has an effect, as in Kafka.
+    #[doc(hidden)]
+    pub fn set_software(&self, name: &str, version: &str) {
+        let _ = self.software.set((name.to_owned(), version.to_owned()));
+    }
+
+    /// Returns the client's name and version, or `unknown` if the client has not sent them.
+    pub fn software(&self) -> (&str, &str) {
+        self.software.get().map_or(("unknown", "unknown"), |(name, version)| (name, version))
+    }
+
+    #[doc(hidden)]
+    pub fn set_telemetry_instance(&self, id: Uuid) {
+        *self.telemetry_instance.lock() = Some(id);
+    }
+
+    #[doc(hidden)]
+    pub fn telemetry_instance(&self) -> Option<Uuid> {
+        *self.telemetry_instance.lock()
+    }
+}

@@ -1,0 +1,70 @@
+//! Warnings about security settings that are valid, but probably not what the operator wants.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ottla_log::metadata::image::ScramImage;
+use ottla_wire::common::scram::Mechanism;
+use ottla_wire::internal::Collect;
+
+use super::gate::Gate;
+use crate::config::{BrokerConfig, Endpoint};
+
+const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+/// The log warns of a certificate from this many days before its end.
+const NOTICE_DAYS: i64 = 30;
+
+/// Returns warnings about the listeners that other machines reach without TLS, on a node that is
+/// otherwise secured.
+pub(super) fn unencrypted_listeners(config: &BrokerConfig) -> Vec<String> {
+    if !config.has_secured_listener() {
+        return Vec::new();
+    }
+    let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    let is_exposed = |endpoint: &&Endpoint| !endpoint.security_protocol.uses_tls() && !endpoint.host.as_deref().is_some_and(is_local);
+    let warning = |Endpoint { listener, security_protocol, .. }: &Endpoint| match security_protocol.uses_sasl() {
+        true => format!("listener {listener} has no TLS, so its logins and records can be read on the network"),
+        false => format!("listener {listener} has neither TLS nor a login, and other machines can reach it"),
+    };
+    config.listeners.iter().filter(is_exposed).map(warning).collect()
+}
+
+/// Returns a warning if the listener offers only SCRAM, and nobody has a password for it.
+pub(super) fn no_users(gate: &Gate, users: &ScramImage) -> Option<String> {
+    let offered: Vec<Mechanism> = gate.mechanisms().into_iter().map(Mechanism::from_name).collect::<Option<_>>()?;
+    let first = offered.first()?.name();
+    let has_user = users.credentials.keys().any(|(code, _)| offered.iter().any(|mechanism| mechanism.code() == *code));
+    (!has_user).then(|| {
+        format!(
+            "nobody can log in on listener {}, because {first} has no user: add one with kafka-configs on another listener, or with \
+             kafka-storage format --add-scram",
+            gate.listener
+        )
+    })
+}
+
+/// Returns a warning for each changed setting that the open listeners do not follow.
+pub(super) fn postponed(old: &BrokerConfig, new: &BrokerConfig) -> BTreeSet<String> {
+    let changed = new.differences(old).filter(|name| name.starts_with("ssl.") || name.starts_with("sasl."));
+    changed.map(|name| format!("the listeners that are open keep their old {name} until the next start")).collect_set()
+}
+
+/// Returns a warning for each certificate that ends soon. Its text changes once a day.
+pub(super) fn expiring_certificates(gate: &Gate, now_ms: i64) -> Vec<String> {
+    let certificates = gate.tls.iter().flat_map(|tls| tls.certificates());
+    let warnings = certificates.filter_map(|certificate| {
+        let when = match certificate.not_after_ms.saturating_sub(now_ms).div_euclid(DAY_MS) {
+            ..0 => "has expired".to_owned(),
+            0 => "expires within a day".to_owned(),
+            // Many authorities make a new list every week.
+            _ if certificate.store == "crl" => return None,
+            days @ 1..NOTICE_DAYS => format!("expires within {} days", days + 1),
+            NOTICE_DAYS.. => return None,
+        };
+        if certificate.store == "crl" {
+            return Some(format!("listener {}: the revocation list of \"{}\" {when}", gate.listener, certificate.subject));
+        }
+        Some(format!("listener {}: the certificate \"{}\" in its {} {when}", gate.listener, certificate.subject, certificate.store))
+    });
+    warnings.collect()
+}

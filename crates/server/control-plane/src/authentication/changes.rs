@@ -1,0 +1,180 @@
+//! Follows changes of keys and certificates while the node runs. Sources: `SslFactory`,
+//! `DynamicListenerConfig`.
+//!
+//! Invariant: a node keeps its certificates until new ones work in both directions. The start, a
+//! replaced file and AlterConfigs all ask the same [`Link`].
+//!
+//! Differs: Kafka reads a file again only after AlterConfigs, and never for a controller's listener.
+//! Here every listener looks at its files every few seconds.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_security::internal::{check_gssapi, check_mechanisms};
+use ottla_security::settings::SettingError;
+use ottla_security::tls::{Link, ServerTls};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::address::{Brackets, split_host_port};
+use tracing::{info, warn};
+
+use super::gate::check_principal_builder;
+use super::{Authentication, Gate, advice};
+use crate::config::endpoint::is_wildcard;
+use crate::config::{BrokerConfig, DynamicConfig, Endpoint, Reconfigurable, is_reconfigurable};
+
+/// How often the files of keys and certificates are read.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Authentication {
+    /// Reloads what has changed, for as long as the future is polled.
+    pub async fn follow_changes(self: Arc<Self>, configs: Arc<DynamicConfig>, clock: Arc<dyn Clock>) {
+        let (mut logged, mut config) = (BTreeSet::new(), configs.current());
+        loop {
+            let earlier = std::mem::replace(&mut config, configs.current());
+            advice::postponed(&earlier, &config).iter().for_each(|warning| warn!("{warning}"));
+            if !self.gates().is_empty() || !self.outgoing.with_tls().is_empty() {
+                let (this, config, now_ms) = (Arc::clone(&self), Arc::clone(&config), clock.now_ms());
+                let warnings = tokio::task::spawn_blocking(move || this.reload(&config, now_ms)).await.unwrap_or_default();
+                warnings.difference(&logged).for_each(|warning| warn!("{warning}"));
+                logged = warnings;
+            }
+            tokio::select! {
+                _ = configs.changed(&config) => {}
+                () = self.reload_wanted.notified() => {}
+                () = tokio::time::sleep(RELOAD_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Returns all warnings that hold afterwards.
+    fn reload(&self, config: &Arc<BrokerConfig>, now_ms: i64) -> BTreeSet<String> {
+        self.outgoing.follow(config);
+        let mut warnings = BTreeSet::new();
+        self.for_each_link(config, |listener, link| {
+            let renewal = link.renew();
+            if renewal.has_changed {
+                info!("listener {listener} uses its new certificates");
+            }
+            warnings.extend(renewal.refusal.map(|error| format!("listener {listener} keeps its certificates: {error}")));
+        });
+        warnings.extend(self.note_listed_authorities(config).err().map(|error| error.0));
+        warnings.extend(self.gates().iter().flat_map(|gate| advice::expiring_certificates(gate, now_ms)));
+        warnings
+    }
+
+    /// Checks that other nodes can accept this one.
+    pub(super) fn check_certificates(&self, config: &BrokerConfig) -> Result<(), SettingError> {
+        let mut errors = Vec::new();
+        let is_voter = config.quorum_voters().any(|(id, _)| id == config.node_id);
+        let other_voters = config.quorum_voters().filter(|(id, _)| is_voter && *id != config.node_id).count();
+        self.for_each_link(config, |listener, link| match link.check_start(other_voters) {
+            Ok(Some(warning)) if config.roles_are_given() => warn!("listener {listener}: {warning}"),
+            Ok(_) => {}
+            Err(error) => errors.push(SettingError(format!("listener {listener}: {error}"))),
+        });
+        errors.into_iter().next().map_or(Ok(()), Err)
+    }
+
+    /// Visits every listener for which the node has certificates, in either direction.
+    fn for_each_link(&self, config: &BrokerConfig, mut visit: impl FnMut(&str, Link<'_>)) {
+        let (gates, outgoing, settings) = (self.gates(), self.outgoing.with_tls(), config.settings());
+        let open = gates.iter().filter(|gate| gate.tls.is_some()).map(|gate| &gate.listener);
+        for listener in open.chain(outgoing.keys()).collect_set() {
+            let link = Link {
+                settings: settings.of_listener(listener),
+                protocol: config.security_protocol(listener),
+                incoming: gates.iter().find(|gate| gate.listener == *listener).and_then(|gate| gate.tls.as_ref()),
+                outgoing: outgoing.get(listener).and_then(|credentials| credentials.tls()),
+                is_between_nodes: (config.is_broker() && *listener == config.inter_broker_listener_name)
+                    || config.controller_listener_names.first() == Some(listener),
+                hosts: advertised_hosts(config, listener),
+            };
+            visit(listener, link);
+        }
+    }
+
+    fn open_gate(&self, listener: &str) -> Option<Arc<Gate>> {
+        self.gates().into_iter().find(|gate| gate.listener == listener)
+    }
+
+    /// Checks that an open listener keeps its protocol, and a secured one all its settings except keys
+    /// and limits. Source: `DynamicListenerConfig.validateReconfiguration`.
+    fn validate_fixed_settings(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
+        let stays = |old: &&Endpoint| new.listeners.iter().any(|new| new.listener == old.listener);
+        for Endpoint { listener, .. } in old.listeners.iter().filter(stays) {
+            if new.security_protocol(listener) != old.security_protocol(listener) {
+                return Err(format!("Security protocol cannot be updated for existing listener ListenerName({listener})"));
+            }
+            let prefix = format!("listener.name.{}.", listener.to_lowercase());
+            let mut changed = new.differences(old).filter_map(|name| name.strip_prefix(&prefix));
+            if self.open_gate(listener).is_some() && !changed.all(is_reconfigurable) {
+                return Err(format!(
+                    "Configs cannot be updated dynamically for existing listener ListenerName({listener}), restart broker or create a new \
+                     listener for update"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the settings of logins, which count only at the next start. A node that cannot start
+    /// takes no correction.
+    fn validate_next_start(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
+        let is_changed = |prefix: &str| new.differences(old).any(|name| name.starts_with(prefix));
+        let check = |gate: &Gate| -> Result<(), SettingError> {
+            let settings = new.settings().of_listener(&gate.listener);
+            if is_changed("principal.builder.class") {
+                check_principal_builder(&settings)?;
+            }
+            if is_changed("sasl.") && gate.sasl.is_some() {
+                check_mechanisms(&settings, &gate.listener)?;
+            }
+            // Beside other mechanisms the listener would open, but without its Kerberos users.
+            if is_changed("sasl.kerberos.") && gate.mechanisms().contains(&"GSSAPI") {
+                check_gssapi(&settings, &gate.listener)?;
+            }
+            Ok(())
+        };
+        for gate in self.gates() {
+            check(&gate).map_err(|error| format!("listener {}: {error}", gate.listener))?;
+        }
+        if is_changed("sasl.") { self.outgoing.validate(new).map_err(|error| error.0) } else { Ok(()) }
+    }
+}
+
+fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
+    let advertised = config.advertised_listeners.iter().chain(&config.advertised_controller_listeners);
+    let advertised = advertised.filter(|endpoint| endpoint.listener == listener).filter_map(|endpoint| endpoint.host.as_deref());
+    let is_of_quorum = config.controller_listener_names.first().is_some_and(|first| first == listener);
+    let as_voter = config.quorum_voters().filter(|(id, _)| is_of_quorum && *id == config.node_id);
+    let as_voter = as_voter.filter_map(|(_, address)| split_host_port(address, Brackets::Any)).map(|(host, _)| host);
+    advertised.chain(as_voter).filter(|host| !host.is_empty() && !is_wildcard(host)).map(str::to_owned).collect()
+}
+
+impl Reconfigurable for Authentication {
+    fn validate(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
+        self.validate_fixed_settings(old, new)?;
+        // Setting the same path again is Kafka's way to ask for a reload.
+        self.reload_wanted.notify_one();
+        let refuse = |listener: &str, error: SettingError| format!("listener {listener}: {error}");
+        let is_changed = |listener: &str| {
+            let prefix = format!("listener.name.{}.ssl.", listener.to_lowercase());
+            new.differences(old).any(|name| name.starts_with("ssl.") || name.starts_with(&prefix))
+        };
+        for endpoint @ Endpoint { listener, security_protocol, .. } in &new.listeners {
+            if security_protocol.uses_tls() && (is_changed(listener) || !old.listeners.contains(endpoint)) {
+                ServerTls::new(&new.settings().of_listener(listener), *security_protocol).map_err(|error| refuse(listener, error))?;
+            }
+        }
+        self.validate_next_start(old, new)?;
+        let mut verdict = Ok(());
+        self.for_each_link(new, |listener, link| {
+            if verdict.is_ok() && is_changed(listener) {
+                verdict = link.validate().map_err(|error| refuse(listener, error));
+            }
+        });
+        verdict
+    }
+}

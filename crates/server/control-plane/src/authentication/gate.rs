@@ -1,0 +1,117 @@
+//! What one secured listener asks of its clients. Sources: `SslChannelBuilder`,
+//! `SaslChannelBuilder`.
+
+use std::collections::BTreeMap;
+use std::num::NonZero;
+use std::time::Duration;
+
+use ottla_security::sasl::SaslServer;
+use ottla_security::settings::{SettingError, Settings};
+use ottla_security::tls::ServerTls;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::config::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, connections_max_idle};
+
+const DEFAULT_FIRST_MESSAGE_MS: NonZero<u32> = NonZero::new(10_000).expect("it is not 0");
+
+const DEFAULT_PRINCIPAL_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+
+/// What a gate counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    Authenticated,
+    Refused,
+    Reauthenticated,
+    RefusedAgain,
+    /// A request came after the end of the session.
+    Expired,
+}
+
+#[derive(Debug)]
+pub struct Gate {
+    pub listener: String,
+    pub protocol: SecurityProtocol,
+    pub tls: Option<ServerTls>,
+    pub sasl: Option<SaslServer>,
+    /// How long a client has for its first message.
+    pub time_limit: Duration,
+    /// `connections.max.idle.ms`, which limits each further step. A Java consumer takes only one
+    /// step in each poll.
+    pub step_limit: Duration,
+    /// `connection.failed.authentication.delay.ms`.
+    pub failure_delay: Duration,
+    /// `sasl.server.max.receive.size`.
+    pub max_login_bytes: i32,
+    /// `connections.max.reauth.ms` of each mechanism.
+    max_session_ms: BTreeMap<&'static str, i64>,
+    turns: Semaphore,
+    /// The mechanism is empty if the client has not chosen one.
+    outcomes: Mutex<BTreeMap<(Outcome, &'static str), u64>>,
+}
+
+impl Gate {
+    /// Reads the listener's keys, users and key sets.
+    pub(super) async fn new(endpoint: &Endpoint, config: &BrokerConfig) -> Result<Gate, SettingError> {
+        let (listener, protocol) = (endpoint.listener.clone(), endpoint.security_protocol);
+        let settings = config.settings().of_listener(&listener);
+        check_principal_builder(&settings)?;
+        let tls = protocol.uses_tls().then(|| ServerTls::new(&settings, protocol)).transpose()?;
+        let sasl = if protocol.uses_sasl() { Some(SaslServer::new(&settings, &listener).await?) } else { None };
+        let max_session_ms = |mechanism| Ok((mechanism, settings.of_mechanism(mechanism).number("connections.max.reauth.ms", 0)?));
+        let number = |key: &str| settings.number(key, config.long(key));
+        let first_message_ms = settings.number(FIRST_MESSAGE_TIMEOUT, DEFAULT_FIRST_MESSAGE_MS)?;
+        Ok(Gate {
+            time_limit: Duration::from_millis(first_message_ms.get().into()).min(connections_max_idle(config)),
+            step_limit: connections_max_idle(config),
+            failure_delay: Duration::from_millis(u64::try_from(number("connection.failed.authentication.delay.ms")?).unwrap_or(0)),
+            max_login_bytes: i32::try_from(number("sasl.server.max.receive.size")?).unwrap_or(i32::MAX),
+            max_session_ms: sasl.iter().flat_map(SaslServer::mechanisms).map(max_session_ms).collect::<Result<_, SettingError>>()?,
+            turns: Semaphore::new(std::thread::available_parallelism().map_or(1, NonZero::get)),
+            outcomes: Mutex::default(),
+            listener,
+            protocol,
+            tls,
+            sasl,
+        })
+    }
+
+    /// Lets all other connections have their turn before a TLS handshake begins, so that thousands
+    /// of new clients do not hold up those that are connected. A slow client delays nobody, because
+    /// the turn is over when this function returns.
+    pub async fn wait_for_turn(&self) {
+        let _turn = self.turns.acquire().await;
+        tokio::task::yield_now().await;
+    }
+
+    /// Returns how long a session lasts whose token is valid for `token_ms`, or `None` if it never
+    /// ends. It is not 0, which clients would take for "never".
+    pub fn session_lifetime_ms(&self, mechanism: &str, token_ms: Option<i64>) -> Option<i64> {
+        let configured = self.max_session_ms.get(mechanism).copied().filter(|ms| *ms > 0);
+        configured.into_iter().chain(token_ms).min().map(|ms| ms.max(1))
+    }
+
+    pub fn count(&self, outcome: Outcome, mechanism: &'static str) {
+        *self.outcomes.lock().entry((outcome, mechanism)).or_default() += 1;
+    }
+
+    /// Returns how often `outcome` has happened with each mechanism, and without one.
+    pub fn counted(&self, outcome: Outcome) -> Vec<(&'static str, u64)> {
+        let outcomes = self.outcomes.lock();
+        let mechanisms = std::iter::once("").chain(self.mechanisms());
+        mechanisms.map(|mechanism| (mechanism, outcomes.get(&(outcome, mechanism)).copied().unwrap_or(0))).collect()
+    }
+
+    pub fn mechanisms(&self) -> Vec<&'static str> {
+        self.sasl.as_ref().map(SaslServer::mechanisms).unwrap_or_default()
+    }
+}
+
+/// Refuses a Java class that names clients, because ACLs would apply to the wrong ones without it.
+pub(super) fn check_principal_builder(settings: &Settings) -> Result<(), SettingError> {
+    const KEY: &str = "principal.builder.class";
+    match settings.text(KEY) {
+        None | Some(DEFAULT_PRINCIPAL_BUILDER) => Ok(()),
+        Some(class) => Err(settings.error(KEY, format!("ottla cannot load the Java class {class}; use ssl.principal.mapping.rules"))),
+    }
+}

@@ -1,0 +1,73 @@
+//! Remembers across restarts which authorities have a revocation list.
+//!
+//! With `ssl.crl.partial=true` an authority may have none, so a file that has lost a list would let in
+//! all whom that list revokes. A running node compares a new file with the one that it has. A starting
+//! node compares it with what it has noted in a file beside its metadata log.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use ottla_log::storage::fs;
+use ottla_security::internal::{ListedAuthorities, listed_authorities, lost_list};
+use ottla_security::settings::SettingError;
+
+use super::{Authentication, Gate};
+use crate::config::BrokerConfig;
+
+/// Each line has a listener, `trusted` or `other` for whether its truststore has the authority, and
+/// the authority's name. Apache Kafka ignores the file.
+const FILE: &str = "authorities-with-crl";
+
+fn path(config: &BrokerConfig) -> PathBuf {
+    config.metadata_log_dir.join(FILE)
+}
+
+fn read(config: &BrokerConfig) -> Result<BTreeMap<String, ListedAuthorities>, SettingError> {
+    let path = path(config);
+    let bytes = fs::read_if_exists(&path).map_err(|error| SettingError(error.to_string()))?.unwrap_or_default();
+    let mut noted: BTreeMap<String, ListedAuthorities> = BTreeMap::new();
+    for line in String::from_utf8_lossy(&bytes).lines().filter(|line| !line.is_empty()) {
+        let [listener, kind @ ("trusted" | "other"), name] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+            return Err(SettingError(format!("{} is damaged; check that ssl.crl.location has all lists, and delete it", path.display())));
+        };
+        noted.entry(listener.to_owned()).or_default().insert(name.to_owned(), kind == "trusted");
+    }
+    Ok(noted)
+}
+
+/// Refuses a listener that is about to open without a list that it had.
+pub(super) fn check(gate: &Gate, config: &BrokerConfig) -> Result<(), SettingError> {
+    let Some(tls) = gate.tls.as_ref().filter(|tls| listed_authorities(tls).is_some()) else { return Ok(()) };
+    match read(config)?.get(&gate.listener).and_then(|before| lost_list(tls, before)) {
+        Some(name) => Err(SettingError(format!(
+            "ssl.crl.location no longer has the list of {name}, so its revoked users would get in; add the list, or delete its lines \
+             from {}",
+            path(config).display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+impl Authentication {
+    /// Notes the lists that the open listeners have now.
+    pub fn note_listed_authorities(&self, config: &BrokerConfig) -> Result<(), SettingError> {
+        let of_gate = |gate: &Gate| Some((gate.listener.clone(), listed_authorities(gate.tls.as_ref()?)?));
+        let current: Vec<_> = self.gates().iter().filter_map(|gate| of_gate(gate)).collect();
+        if current.is_empty() {
+            return Ok(());
+        }
+        let mut noted = read(config)?;
+        if current.iter().all(|(listener, listed)| noted.get(listener).map_or(listed.is_empty(), |before| before == listed)) {
+            return Ok(());
+        }
+        noted.extend(current);
+        let mut lines = Vec::new();
+        for (listener, listed) in &noted {
+            lines.extend(
+                listed.iter().map(|(name, &is_trusted)| format!("{listener} {} {name}\n", if is_trusted { "trusted" } else { "other" })),
+            );
+        }
+        fs::write_atomically(&path(config), lines.concat().as_bytes())
+            .map_err(|error| SettingError(format!("cannot note which authorities have a revocation list: {error}")))
+    }
+}

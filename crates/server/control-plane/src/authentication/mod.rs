@@ -1,0 +1,89 @@
+//! What a node needs to know who its clients are, and to prove to other nodes who it is.
+//!
+//! Each secured listener has a [`Gate`], through which `net::handshake` and `net::login` lead its
+//! connections. A PLAINTEXT listener has none, and pays for nothing here.
+//!
+//! Invariant: a secured listener opens only with its gate.
+//!
+//! Differs: controllers can log in to each other with SCRAM, because the users on a node's disk
+//! count until the quorum has a leader.
+
+mod advice;
+mod changes;
+mod gate;
+mod listed_authorities;
+mod outgoing;
+mod users;
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::Notify;
+use tracing::warn;
+
+pub use self::gate::{Gate, Outcome};
+use ottla_log::metadata::image::{MetadataImage, ScramImage};
+use ottla_security::sasl::{SaslServer, Users};
+use ottla_security::settings::SettingError;
+use ottla_security::tls::ServerTls;
+
+use self::outgoing::Outgoing;
+use self::users::MetadataUsers;
+use super::config::{BrokerConfig, Endpoint, SecurityProtocol};
+
+#[derive(Debug)]
+pub struct Authentication {
+    pub outgoing: Outgoing,
+    /// The listeners own their gates.
+    gates: Mutex<Vec<Weak<Gate>>>,
+    stored_users: OnceLock<ScramImage>,
+    reload_wanted: Notify,
+}
+
+impl Authentication {
+    pub fn new(config: &Arc<BrokerConfig>) -> Arc<Authentication> {
+        let outgoing = Outgoing::new(config);
+        Arc::new(Authentication { outgoing, gates: Mutex::default(), stored_users: OnceLock::new(), reload_wanted: Notify::new() })
+    }
+
+    /// Takes the configs and the users that the node has found on its disk. Returns an error if it
+    /// could not connect to other nodes with them.
+    pub fn load(&self, config: &Arc<BrokerConfig>, users: ScramImage) -> Result<(), SettingError> {
+        self.stored_users.get_or_init(|| users);
+        self.outgoing.start(config);
+        self.outgoing.check()?;
+        self.check_certificates(config)
+    }
+
+    /// Returns a gate for a listener that is about to open, or `None` if it is PLAINTEXT.
+    pub async fn gate(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<Arc<Gate>>, SettingError> {
+        if endpoint.security_protocol == SecurityProtocol::Plaintext {
+            return Ok(None);
+        }
+        let gate = Arc::new(Gate::new(endpoint, config).await?);
+        listed_authorities::check(&gate, config)?;
+        for warning in gate.tls.iter().flat_map(ServerTls::warnings).chain(gate.sasl.iter().flat_map(SaslServer::warnings)) {
+            warn!("listener {}: {warning}", gate.listener);
+        }
+        let mut gates = self.gates.lock();
+        gates.retain(|gate| gate.strong_count() > 0);
+        gates.push(Arc::downgrade(&gate));
+        Ok(Some(gate))
+    }
+
+    /// Returns the gates of the open listeners.
+    pub fn gates(&self) -> Vec<Arc<Gate>> {
+        self.gates.lock().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    pub fn users(&self, image: Arc<MetadataImage>) -> impl Users {
+        MetadataUsers { image, stored: self.stored_users.get() }
+    }
+
+    /// Logs what is probably a mistake in the settings of a node that has started.
+    pub fn advise(&self, config: &BrokerConfig, image: &MetadataImage) {
+        let gates = if image.features.metadata_version.is_some() { self.gates() } else { Vec::new() };
+        let without_users = gates.iter().filter_map(|gate| advice::no_users(gate, &image.scram));
+        without_users.chain(advice::unencrypted_listeners(config)).for_each(|warning| warn!("{warning}"));
+    }
+}

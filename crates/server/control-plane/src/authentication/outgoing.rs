@@ -1,0 +1,106 @@
+//! The credentials with which this node connects to other nodes. They come from the settings of the
+//! listener that it connects to. Sources: `NetworkUtils.buildNetworkClient`, `KafkaRaftManager`.
+//!
+//! Invariant: once the node has started, only `changes` gives them new certificates.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_client::conn::Credentials;
+use ottla_client::nodes::NodeCredentials;
+use ottla_security::settings::SettingError;
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::watch;
+
+use crate::config::BrokerConfig;
+
+type Loaded = Result<Credentials, SettingError>;
+
+/// A node that is its whole cluster connects to nobody, so it runs even if these are errors.
+#[derive(Debug)]
+pub struct Outgoing {
+    brokers: watch::Sender<Loaded>,
+    controllers: watch::Sender<Loaded>,
+    /// The configs from which they were read.
+    config: Mutex<Arc<BrokerConfig>>,
+}
+
+impl Outgoing {
+    pub(super) fn new(config: &Arc<BrokerConfig>) -> Outgoing {
+        let [brokers, controllers] = targets(config).map(|target| watch::Sender::new(load(config, target, None)));
+        Outgoing { brokers, controllers, config: Mutex::new(Arc::clone(config)) }
+    }
+
+    pub fn to_brokers(&self) -> NodeCredentials {
+        self.brokers.subscribe()
+    }
+
+    pub fn to_controllers(&self) -> NodeCredentials {
+        self.controllers.subscribe()
+    }
+
+    /// Returns an error if this node could not connect to others.
+    pub(super) fn check(&self) -> Result<(), SettingError> {
+        [&self.brokers, &self.controllers].into_iter().try_for_each(|loaded| loaded.borrow().clone().map(drop))
+    }
+
+    /// Returns an error if credentials that work now could not be read from `config`.
+    pub(super) fn validate(&self, config: &BrokerConfig) -> Result<(), SettingError> {
+        let all = [&self.brokers, &self.controllers].into_iter().zip(targets(config));
+        all.filter(|(current, _)| current.borrow().is_ok()).try_for_each(|(_, target)| load(config, target, None).map(drop))
+    }
+
+    /// Returns the credentials that have TLS, by the listener that they are for.
+    pub(super) fn with_tls(&self) -> BTreeMap<String, Credentials> {
+        let config = Arc::clone(&self.config.lock());
+        let all = targets(&config).into_iter().zip([&self.brokers, &self.controllers]);
+        let loaded = all.filter_map(|((listener, _), loaded)| Some((listener?.clone(), loaded.borrow().clone().ok()?)));
+        loaded.filter(|(_, credentials)| credentials.tls().is_some()).collect_map()
+    }
+
+    /// Takes the configs with which the node starts, and the certificates that they name.
+    pub(super) fn start(&self, config: &Arc<BrokerConfig>) {
+        self.replace(config, false);
+    }
+
+    /// Reads the credentials again if their settings have changed, but keeps their certificates.
+    pub(super) fn follow(&self, config: &Arc<BrokerConfig>) {
+        self.replace(config, true);
+    }
+
+    /// Credentials that cannot be read stay as they were.
+    fn replace(&self, config: &Arc<BrokerConfig>, keeps_certificates: bool) {
+        let old = std::mem::replace(&mut *self.config.lock(), Arc::clone(config));
+        if !config.differences(&old).any(|name| name.contains("ssl.") || name.contains("sasl.")) {
+            return;
+        }
+        for (current, target) in [&self.brokers, &self.controllers].into_iter().zip(targets(config)) {
+            let predecessor = current.borrow().clone().ok();
+            match load(config, target, predecessor.as_ref().filter(|_| keeps_certificates)) {
+                Err(error) if predecessor.is_some() => tracing::warn!("this node keeps its credentials for other nodes: {error}"),
+                loaded => drop(current.send_replace(loaded)),
+            }
+        }
+    }
+}
+
+/// A listener of other nodes, and the config that names the mechanism for it.
+type Target<'a> = (Option<&'a String>, &'static str);
+
+/// Returns the listener of brokers, and that of controllers.
+fn targets(config: &BrokerConfig) -> [Target<'_>; 2] {
+    [
+        (config.is_broker().then_some(&config.inter_broker_listener_name), "sasl.mechanism.inter.broker.protocol"),
+        (config.controller_listener_names.first(), "sasl.mechanism.controller.protocol"),
+    ]
+}
+
+fn load(config: &BrokerConfig, (listener, mechanism_key): Target<'_>, predecessor: Option<&Credentials>) -> Loaded {
+    let Some(listener) = listener else { return Ok(Credentials::default()) };
+    let credentials = Credentials::of_node(config.security_protocol(listener), &config.settings(), listener, mechanism_key)?;
+    if let Some(tls) = credentials.tls() {
+        tls.leave_renewals_to_node(predecessor.and_then(Credentials::tls))?;
+    }
+    Ok(credentials)
+}

@@ -1,0 +1,131 @@
+//! What the tasks of the backup share with the handlers of requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::MutexGuard;
+use std::time::Duration;
+
+use ottla_tiered_storage::backup::topic::{Prepare, Progress};
+use ottla_tiered_storage::report::BackupReport;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::config::{BackupConfig, BrokerConfig};
+
+/// The longest that DeleteRecords waits for the bucket.
+const POSITIONS_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Something that is backed up on its own.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    Metadata,
+    Positions,
+    Log(TopicPartition),
+    /// The rest of a log, which waits for the transaction at this offset.
+    Unstable(TopicPartition, i64),
+}
+
+/// A part with changes that the bucket lacks.
+pub struct Due {
+    since: Instant,
+    problem: Option<String>,
+}
+
+pub struct Backups {
+    pub config: BackupConfig,
+    due: Mutex<BTreeMap<Part, Due>>,
+    /// Counts the requests to store the positions at once.
+    pub positions_requested: watch::Sender<u64>,
+    /// The requests that came before the last attempt, and whether it has succeeded.
+    pub positions_answered: watch::Sender<(u64, bool)>,
+    /// The logs that the bucket had whole in the last round, each with its leader epoch and its end.
+    stored_logs: Mutex<BTreeMap<(Uuid, i32), (i32, i64)>>,
+    /// By the id of a deleted topic: what this broker was last asked to build.
+    prepared: Mutex<BTreeMap<Uuid, (Prepare, Progress)>>,
+}
+
+impl Backups {
+    /// Returns `None` if the broker makes no backups.
+    pub fn new(config: &BrokerConfig) -> Option<Backups> {
+        Some(Backups {
+            config: BackupConfig::of(config.originals()).ok()??,
+            due: Mutex::default(),
+            positions_requested: watch::Sender::new(0),
+            positions_answered: watch::Sender::new((0, true)),
+            stored_logs: Mutex::default(),
+            prepared: Mutex::default(),
+        })
+    }
+
+    pub fn due(&self) -> MutexGuard<'_, BTreeMap<Part, Due>> {
+        self.due.lock()
+    }
+
+    pub fn stored_logs(&self) -> MutexGuard<'_, BTreeMap<(Uuid, i32), (i32, i64)>> {
+        self.stored_logs.lock()
+    }
+
+    pub fn prepared(&self) -> MutexGuard<'_, BTreeMap<Uuid, (Prepare, Progress)>> {
+        self.prepared.lock()
+    }
+
+    /// Runs the backup of a part and notes how it went. A single failure is usual while brokers start
+    /// and stop, so only the second is a problem, and only the first of many problems is logged.
+    pub async fn attempt<T>(&self, part: Part, work: impl Future<Output = Result<T, String>>) -> Option<T> {
+        let has_failed = self.due().contains_key(&part);
+        let since = self.due().entry(part.clone()).or_insert(Due { since: Instant::now(), problem: None }).since;
+        let result = work.await;
+        let has_problem = |due: &BTreeMap<Part, Due>| due.values().any(|due| due.problem.is_some());
+        let mut due = self.due();
+        let Err(reason) = &result else {
+            if due.remove(&part).is_some_and(|old| old.problem.is_some()) && !has_problem(&due) {
+                info!("backups work again");
+            }
+            return result.ok();
+        };
+        let problem = match &part {
+            _ if !has_failed => return None,
+            Part::Metadata => format!("cannot back up the metadata: {reason}"),
+            Part::Positions => format!("cannot back up where the partitions start and end: {reason}"),
+            Part::Log(name) | Part::Unstable(name, _) => format!("cannot back up {name}: {reason}"),
+        };
+        if !has_problem(&due) {
+            warn!("{problem}");
+        }
+        due.insert(part, Due { since, problem: Some(problem) });
+        None
+    }
+
+    /// Replaces the parts that wait for a transaction. Those that go on waiting keep their age.
+    pub fn set_unstable(&self, parts: BTreeSet<Part>) {
+        let mut due = self.due();
+        due.retain(|part, _| !matches!(part, Part::Unstable(..)) || parts.contains(part));
+        for part in parts {
+            due.entry(part).or_insert(Due { since: Instant::now(), problem: None });
+        }
+    }
+
+    pub fn report(&self) -> BackupReport {
+        let due = self.due();
+        BackupReport {
+            behind_ms: due.values().map(|due| due.since.elapsed().as_millis() as u64).max().unwrap_or(0),
+            interval_ms: self.config.interval.as_millis() as u64,
+            problem: due.values().find_map(|due| due.problem.clone()),
+        }
+    }
+
+    /// Waits until the bucket knows where the logs start now, so that no restore brings deleted
+    /// records back. It gives up, because deleting must work while the bucket is down.
+    pub async fn store_log_starts(&self, timeout: Duration) {
+        self.positions_requested.send_modify(|requests| *requests += 1);
+        let own = *self.positions_requested.borrow();
+        let mut answers = self.positions_answered.subscribe();
+        let answer = tokio::time::timeout(timeout.min(POSITIONS_PATIENCE), answers.wait_for(|(answered, _)| *answered >= own)).await;
+        if !matches!(answer, Ok(Ok(answer)) if answer.1) {
+            warn!("the bucket has not yet heard that records were deleted; until it has, a restore would bring them back");
+        }
+    }
+}

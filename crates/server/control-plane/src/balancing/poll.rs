@@ -1,0 +1,252 @@
+//! What the balancer and a broker tell each other.
+//!
+//! A controller has no login for the brokers' listeners, so it cannot send DescribeLogDirs and
+//! AlterReplicaLogDirs. Each broker therefore keeps a [`Poll`] waiting at the active controller, which
+//! answers with an [`Order`]; the next poll brings the [`Report`]. Both travel in a tagged field of an
+//! AssignReplicasToDirs without directories, to which Apache Kafka responds with nothing.
+
+use bytes::Bytes;
+use ottla_balance::Name;
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, Reader, TaggedField, TaggedFields, Writer};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
+
+/// A layout may grow at its end. Any other change needs another tag.
+const TAG: u32 = 10_020;
+
+pub struct Poll {
+    pub broker_id: i32,
+    pub broker_epoch: i64,
+    pub report: Option<Report>,
+}
+
+/// Asks for a report, after these replicas have been sent to these directories.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Order {
+    pub number: i64,
+    pub directories: Vec<(Name, String)>,
+    /// Present if the broker is to delete its replaced replicas: the `stored_bits` of the settings.
+    pub deletes_strays: Option<i32>,
+    /// The broker needs the metadata up to this offset, which has the throttles of the moves.
+    pub metadata_offset: i64,
+}
+
+/// The response to a poll. Without an order the broker only polls again.
+pub struct Answer(pub Result<Option<Order>, ErrorCode>);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Report {
+    /// That of the order.
+    pub number: i64,
+    /// One for each of the order's directories.
+    pub error_codes: Vec<i16>,
+    /// The broker's default, which a controller's file may lack.
+    pub min_isr: i32,
+    /// Whether the broker's file limits the moves between its directories.
+    pub has_directory_rate: bool,
+    /// Empty while a disk does not answer.
+    pub directories: Vec<Directory>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Directory {
+    pub path: String,
+    /// Zero if it is not known.
+    pub total_bytes: u64,
+    pub usable_bytes: u64,
+    pub stray_bytes: u64,
+    pub is_offline: bool,
+    pub is_cordoned: bool,
+    pub topics: Vec<(String, Vec<Replica>)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Replica {
+    pub partition: i32,
+    pub is_future: bool,
+    pub size: u64,
+    /// The offsets on the disk.
+    pub start: i64,
+    pub end: i64,
+}
+
+/// Encodes at most one value. What cannot be encoded is left out, so the broker counts as silent.
+fn tagged<T>(value: Option<&T>, write: fn(&T, &mut Writer) -> Result<(), EncodeError>) -> TaggedFields {
+    let (mut writer, mut fields) = (Writer::new(), TaggedFields::default());
+    let is_written = value.is_some_and(|value| write(value, &mut writer).is_ok());
+    fields.push(TaggedField { tag: TAG, data: if is_written { writer.into_bytes() } else { Bytes::new() } });
+    fields
+}
+
+/// Returns `None` without the tag, and then the value if it can be read.
+fn untagged<T>(fields: &TaggedFields, read: fn(&mut Reader) -> Result<T, DecodeError>) -> Option<Option<T>> {
+    fields.as_slice().iter().find(|field| field.tag == TAG).map(|field| read(&mut Reader::new(field.data.clone())).ok())
+}
+
+impl Poll {
+    pub fn to_request(&self) -> AssignReplicasToDirsRequest {
+        let unknown_tagged_fields = tagged(self.report.as_ref(), Report::write);
+        AssignReplicasToDirsRequest {
+            broker_id: self.broker_id,
+            broker_epoch: self.broker_epoch,
+            directories: Vec::new(),
+            unknown_tagged_fields,
+        }
+    }
+
+    pub fn in_request(request: &AssignReplicasToDirsRequest) -> Option<Poll> {
+        let report = untagged(&request.unknown_tagged_fields, Report::read).filter(|_| request.directories.is_empty())?;
+        Some(Poll { broker_id: request.broker_id, broker_epoch: request.broker_epoch, report })
+    }
+}
+
+impl Answer {
+    pub fn into_response(self) -> AssignReplicasToDirsResponse {
+        let unknown_tagged_fields = tagged(self.0.as_ref().ok().and_then(Option::as_ref), Order::write);
+        AssignReplicasToDirsResponse {
+            error_code: self.0.err().unwrap_or(ErrorCode::None).code(),
+            unknown_tagged_fields,
+            ..Default::default()
+        }
+    }
+
+    /// The error is UNSUPPORTED_VERSION if the controller has no balancer.
+    pub fn in_response(response: &AssignReplicasToDirsResponse) -> Answer {
+        let order = untagged(&response.unknown_tagged_fields, Order::read).ok_or(ErrorCode::UnsupportedVersion);
+        Answer(ErrorCode::from_code(response.error_code).into_result().and(order))
+    }
+}
+
+impl Order {
+    fn write(&self, out: &mut Writer) -> Result<(), EncodeError> {
+        out.i64(self.number);
+        out.bool(self.deletes_strays.is_some());
+        out.array(true, &self.directories, |out, (name, path)| {
+            out.string(true, &name.topic)?;
+            out.i32(name.partition);
+            out.string(true, path)
+        })?;
+        out.i64(self.metadata_offset);
+        out.i32(self.deletes_strays.unwrap_or_default());
+        Ok(())
+    }
+
+    fn read(from: &mut Reader) -> Result<Order, DecodeError> {
+        let directory = |from: &mut Reader| {
+            Ok((Name { topic: from.string(true, "topic")?.into(), partition: from.i32()? }, from.string(true, "path")?))
+        };
+        let (number, deletes_strays, directories) = (from.i64()?, from.bool()?, from.array(true, "directories", directory)?);
+        // An earlier controller sends neither. It permits the deletion without `balancer.delete.strays`.
+        let (metadata_offset, stored) = (from.i64().unwrap_or(-1), from.i32().ok());
+        Ok(Order { number, deletes_strays: stored.filter(|_| deletes_strays), directories, metadata_offset })
+    }
+}
+
+impl Report {
+    fn write(&self, out: &mut Writer) -> Result<(), EncodeError> {
+        out.i64(self.number);
+        out.array(true, &self.error_codes, |out, code| {
+            out.i16(*code);
+            Ok(())
+        })?;
+        out.i32(self.min_isr);
+        out.bool(self.has_directory_rate);
+        out.array(true, &self.directories, |out, it| it.write(out))
+    }
+
+    fn read(from: &mut Reader) -> Result<Report, DecodeError> {
+        Ok(Report {
+            number: from.i64()?,
+            error_codes: from.array(true, "error codes", Reader::i16)?,
+            min_isr: from.i32()?,
+            has_directory_rate: from.bool()?,
+            directories: from.array(true, "directories", Directory::read)?,
+        })
+    }
+}
+
+impl Directory {
+    fn write(&self, out: &mut Writer) -> Result<(), EncodeError> {
+        out.string(true, &self.path)?;
+        out.i64(self.total_bytes.cast_signed());
+        out.i64(self.usable_bytes.cast_signed());
+        out.i64(self.stray_bytes.cast_signed());
+        out.bool(self.is_offline);
+        out.bool(self.is_cordoned);
+        out.array(true, &self.topics, |out, (topic, replicas)| {
+            out.string(true, topic)?;
+            out.array(true, replicas, |out, it| {
+                out.i32(it.partition);
+                out.bool(it.is_future);
+                [it.size.cast_signed(), it.start, it.end].into_iter().for_each(|number| out.i64(number));
+                Ok(())
+            })
+        })
+    }
+
+    fn read(from: &mut Reader) -> Result<Directory, DecodeError> {
+        let replica = |from: &mut Reader| {
+            Ok(Replica {
+                partition: from.i32()?,
+                is_future: from.bool()?,
+                size: from.i64()?.cast_unsigned(),
+                start: from.i64()?,
+                end: from.i64()?,
+            })
+        };
+        Ok(Directory {
+            path: from.string(true, "path")?,
+            total_bytes: from.i64()?.cast_unsigned(),
+            usable_bytes: from.i64()?.cast_unsigned(),
+            stray_bytes: from.i64()?.cast_unsigned(),
+            is_offline: from.bool()?,
+            is_cordoned: from.bool()?,
+            topics: from.array(true, "topics", |from| Ok((from.string(true, "topic")?, from.array(true, "replicas", replica)?)))?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_wire::common::random::Random;
+
+    #[test]
+    fn a_report_comes_back_whole_and_a_damaged_one_never_panics() {
+        let replica = Replica { partition: 7, is_future: true, size: u64::MAX, start: -1, end: 9 };
+        let topics = vec![("é".to_owned(), vec![replica; 3])];
+        let directory = Directory {
+            path: "/a".to_owned(),
+            total_bytes: 9,
+            usable_bytes: 4,
+            stray_bytes: 3,
+            is_offline: false,
+            is_cordoned: true,
+            topics,
+        };
+        let report = Report { number: 5, error_codes: vec![0, 9], min_isr: 2, has_directory_rate: true, directories: vec![directory; 2] };
+        let request = Poll { broker_id: 1, broker_epoch: 2, report: Some(report.clone()) }.to_request();
+        assert_eq!(Poll::in_request(&request).and_then(|poll| poll.report), Some(report));
+        let (bytes, mut random) = (&request.unknown_tagged_fields.as_slice()[0].data, Random::new(1));
+        for end in 0..bytes.len() {
+            assert!(Report::read(&mut Reader::new(bytes.slice(..end))).is_err(), "{end} bytes");
+            let mut damaged = bytes.to_vec();
+            damaged[end] = random.next_u64() as u8;
+            let _ = (Report::read(&mut Reader::new(damaged.clone().into())), Order::read(&mut Reader::new(damaged.into())));
+        }
+    }
+
+    #[test]
+    fn a_response_without_the_tag_is_from_a_controller_without_a_balancer() {
+        let order = Order {
+            number: 3,
+            deletes_strays: Some(5),
+            metadata_offset: 8,
+            directories: vec![(Name { topic: "t".into(), partition: 1 }, "/b".to_owned())],
+        };
+        for answer in [Ok(None), Ok(Some(order)), Err(ErrorCode::StaleBrokerEpoch)] {
+            assert_eq!(Answer::in_response(&Answer(answer.clone()).into_response()).0, answer);
+        }
+        assert_eq!(Answer::in_response(&AssignReplicasToDirsResponse::default()).0, Err(ErrorCode::UnsupportedVersion));
+    }
+}

@@ -1,0 +1,232 @@
+//! Shows what the balancer does: as JSON for `ottla cluster balancer status`, `ottla health` and the
+//! console, and as metrics.
+//!
+//! Invariant: a balancer whose round is overdue is called stalled, whatever it last saw.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::MutexGuard;
+use std::time::Duration;
+
+use indicatif::{HumanBytes, HumanDuration};
+use ottla_balance::json::{of_hindrance, of_move};
+use ottla_balance::{Cause, Hindrance, Mode, Move, Reason, Trouble};
+use ottla_controller::balancer::stored_settings;
+use ottla_log::metadata::config::ConfigError;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_service::exposition::{Exposition, Labels};
+use ottla_wire::internal::sync::Mutex;
+use serde_json::{Value, json};
+
+use crate::config::BrokerConfig;
+use crate::config::balancer::{BalancerConfig, misspelt};
+
+/// The most planned moves that are listed, and the most that have ended.
+pub const LISTED: usize = 100;
+
+pub const TO_ACT: &str =
+    "to let it act, run 'kafka-configs --alter --entity-type brokers --entity-default --add-config balancer.mode=balance', or heal";
+
+const STATES: [&str; 10] = ["starting", "idle", "waiting", "advising", "moving", "blocked", "stalled", "paused", "off", "misconfigured"];
+
+pub fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// A move that has begun.
+#[derive(Clone)]
+pub struct Begun {
+    pub one: Move,
+    /// Monotonic.
+    pub since_ms: u64,
+    pub copied: u64,
+    /// Why it has stalled, or was abandoned.
+    pub problem: Option<String>,
+}
+
+struct Ended {
+    begun: Begun,
+    elapsed_ms: u64,
+    timestamp_ms: i64,
+}
+
+/// What the last round has seen.
+#[derive(Default)]
+pub struct Sight {
+    pub moving: Vec<Begun>,
+    /// The first of `planned_moves`.
+    pub planned: Vec<Move>,
+    pub planned_moves: usize,
+    pub planned_bytes: u64,
+    pub unmended: Vec<Hindrance>,
+    /// When each loss is healed, in monotonic milliseconds.
+    pub timers: Vec<(Reason, u64)>,
+    pub notes: Vec<String>,
+}
+
+#[derive(Default)]
+pub struct Shown {
+    /// When the next round must have ended, in monotonic milliseconds. `None` unless this node is the
+    /// active controller.
+    pub overdue_at_ms: Option<u64>,
+    /// `None` before the first round.
+    pub sight: Option<Sight>,
+    /// Why the last round has failed.
+    pub failure: Option<String>,
+    ended: VecDeque<Ended>,
+    /// The moves that have ended, by their reason and their state.
+    totals: BTreeMap<(&'static str, &'static str), u64>,
+    copied_bytes: u64,
+}
+
+#[derive(Default)]
+pub struct Board(Mutex<Shown>);
+
+pub fn counted(moves: usize) -> String {
+    format!("{moves} move{}", if moves == 1 { "" } else { "s" })
+}
+
+/// Returns whether a hindrance needs a person. The others pass, or leave only a skew.
+pub fn is_blocking(it: &Hindrance) -> bool {
+    it.trouble.is_serious() && it.trouble != Trouble::Paused && !matches!(it.cause, Cause::Waiting | Cause::Moving | Cause::OutOfSync)
+}
+
+fn state_at_end(begun: &Begun) -> &'static str {
+    if begun.problem.is_some() { "abandoned" } else { "done" }
+}
+
+impl Shown {
+    pub fn add_ended(&mut self, begun: Begun, monotonic_ms: u64, timestamp_ms: i64) {
+        *self.totals.entry((begun.one.reason.kind(), state_at_end(&begun))).or_default() += 1;
+        self.copied_bytes = self.copied_bytes.saturating_add(begun.copied);
+        self.ended.drain(..(self.ended.len() + 1).saturating_sub(LISTED));
+        self.ended.push_back(Ended { elapsed_ms: monotonic_ms.saturating_sub(begun.since_ms), begun, timestamp_ms });
+    }
+
+    /// Returns one of [`STATES`], what follows "The balancer", and the next step.
+    fn state(&self, config: &Result<BalancerConfig, ConfigError>, now_ms: u64) -> (&'static str, String, Option<String>) {
+        let advice = |text: &str| Some(text.to_owned());
+        let rules = match config {
+            Ok(config) => config.rules,
+            Err(error) => {
+                return ("misconfigured", format!("begins no move, because of {error}"), advice("set it again with kafka-configs"));
+            }
+        };
+        if let Some(failure) = &self.failure {
+            return ("stalled", format!("cannot act, because {failure}"), advice("see 'ottla health'"));
+        } else if self.overdue_at_ms.is_some_and(|at_ms| now_ms > at_ms) {
+            return ("stalled", "is overdue with its round".to_owned(), advice("see 'ottla health' and the controller's log"));
+        }
+        let none = Sight::default();
+        let sight = self.sight.as_ref().unwrap_or(&none);
+        let planned = format!("{} with {} to copy", counted(sight.planned_moves), HumanBytes(sight.planned_bytes));
+        let under_way =
+            if sight.moving.is_empty() { String::new() } else { format!(", and has {} under way", counted(sight.moving.len())) };
+        let next_timer = sight.timers.iter().filter(|(_, at_ms)| *at_ms > now_ms).min_by_key(|(_, at_ms)| *at_ms);
+        if let Some((it, problem)) = sight.moving.iter().find_map(|it| Some((it, it.problem.as_ref()?))) {
+            ("stalled", format!("cannot finish the move of {}: {problem}", it.one.name), None)
+        } else if rules.mode == Mode::Off {
+            ("off", format!("is off{under_way}"), None)
+        } else if rules.is_paused {
+            ("paused", format!("is paused{under_way}"), advice("'ottla cluster balancer resume' lets it go on"))
+        } else if self.sight.is_none() {
+            ("starting", "has not seen the cluster yet".to_owned(), None)
+        } else if rules.mode == Mode::Advise && sight.planned_moves > 0 {
+            ("advising", format!("advises {planned}{under_way}"), advice(TO_ACT))
+        } else if !sight.moving.is_empty() {
+            ("moving", format!("has {} under way, and has planned {planned}", counted(sight.moving.len())), None)
+        } else if let Some(it) = sight.unmended.iter().find(|it| is_blocking(it) && rules.acts()) {
+            ("blocked", format!("cannot mend all: {it}"), it.cause.advice_of_controller())
+        } else if let Some((loss, at_ms)) = next_timer {
+            let (verb, left) =
+                (if rules.acts() { "replaces" } else { "only advises, and plans for" }, Duration::from_millis(at_ms - now_ms));
+            ("waiting", format!("{verb} lost replicas in {} ({loss})", HumanDuration(left)), advice(TO_ACT).filter(|_| !rules.acts()))
+        } else if sight.planned_moves > 0 {
+            ("waiting", format!("waits for room or for replicas to catch up, and has planned {planned}"), None)
+        } else if sight.unmended.iter().any(|it| it.trouble.is_serious() || it.cause == Cause::Waiting) {
+            ("waiting", format!("moves nothing for now, in the mode {}", rules.mode.name()), None)
+        } else {
+            ("idle", format!("has nothing to move, in the mode {}", rules.mode.name()), None)
+        }
+    }
+}
+
+fn json_of_begun(it: &Begun, state: &str, elapsed_ms: u64) -> Value {
+    let mut fields = of_move(&it.one);
+    (fields["state"], fields["copiedBytes"], fields["elapsedMs"]) = (state.into(), it.copied.into(), elapsed_ms.into());
+    fields["problem"] = it.problem.clone().into();
+    fields
+}
+
+impl Board {
+    pub fn shown(&self) -> MutexGuard<'_, Shown> {
+        self.0.lock()
+    }
+
+    /// The settings come from `image`, so that a change shows before the next round.
+    pub fn to_json(&self, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) -> Value {
+        let (config, shown, none) = (BalancerConfig::in_effect(node.originals(), &stored_settings(image)), self.shown(), Sight::default());
+        let ((state, message, advice), sight) = (shown.state(&config, now_ms), shown.sight.as_ref().unwrap_or(&none));
+        let moving =
+            |it: &Begun| json_of_begun(it, if it.problem.is_some() { "stalled" } else { "moving" }, now_ms.saturating_sub(it.since_ms));
+        let planned = |one: &Move| {
+            let mut fields = of_move(one);
+            fields["state"] = "planned".into();
+            fields
+        };
+        let ended = |it: &Ended| {
+            let mut fields = json_of_begun(&it.begun, state_at_end(&it.begun), it.elapsed_ms);
+            fields["timestamp"] = it.timestamp_ms.into();
+            fields
+        };
+        json!({
+            "controllerId": node.node_id,
+            "mode": config.as_ref().ok().map(|it| it.rules.mode.name()),
+            "paused": config.as_ref().ok().map(|it| it.rules.is_paused),
+            "state": state,
+            "message": format!("The balancer {message}."),
+            "advice": advice,
+            "moving": sight.moving.iter().map(moving).collect::<Value>(),
+            "plannedMoves": sight.planned_moves,
+            "plannedBytes": sight.planned_bytes,
+            "planned": sight.planned.iter().map(planned).collect::<Value>(),
+            "ended": shown.ended.iter().map(ended).collect::<Value>(),
+            "unmended": sight.unmended.iter().map(|it| of_hindrance(it, it.cause.advice_of_controller().as_deref())).collect::<Value>(),
+            "notes": sight.notes.iter().cloned().chain(misspelt(image)).collect::<Value>(),
+        })
+    }
+
+    /// Writes nothing unless this node is the active controller.
+    pub fn metrics(&self, out: &mut Exposition, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) {
+        let (shown, none) = (self.shown(), Sight::default());
+        if shown.overdue_at_ms.is_none() {
+            return;
+        }
+        let (state, ..) = shown.state(&BalancerConfig::in_effect(node.originals(), &stored_settings(image)), now_ms);
+        let sight = shown.sight.as_ref().unwrap_or(&none);
+        out.gauge(
+            "ottla_balancer_state",
+            "1 for the balancer's state.",
+            STATES.map(|it| (Labels::one("state", it), f64::from(it == state))),
+        );
+        out.value("ottla_balancer_planned_moves", "Moves that are planned or advised, and have not begun.", sight.planned_moves as f64);
+        out.value("ottla_balancer_planned_bytes", "Bytes that the planned moves would copy.", sight.planned_bytes as f64);
+        let mut unmended: BTreeMap<(&str, &str), f64> = BTreeMap::new();
+        sight.unmended.iter().for_each(|it| *unmended.entry((it.trouble.kind(), it.cause.kind())).or_default() += 1.0);
+        let unmended = unmended.into_iter().map(|((kind, cause), count)| (Labels::new([("kind", kind), ("cause", cause)]), count));
+        out.gauge("ottla_balancer_unmended", "Troubles that the balancer leaves as they are.", unmended);
+        let each = |value: &dyn Fn(&Begun) -> f64| -> Vec<(Labels, f64)> {
+            let labels = |Move { name, reason, .. }: &Move| {
+                Labels::new([("topic", &*name.topic), ("partition", name.partition.to_string().as_str()), ("reason", reason.kind())])
+            };
+            sight.moving.iter().map(|it| (labels(&it.one), value(it))).collect()
+        };
+        out.gauge("ottla_balancer_move_bytes", "Bytes that a move under way has to copy in all.", each(&|it| it.one.bytes() as f64));
+        out.gauge("ottla_balancer_move_copied_bytes", "Bytes that a move under way has copied.", each(&|it| it.copied as f64));
+        let seconds = each(&|it| now_ms.saturating_sub(it.since_ms) as f64 / 1000.0);
+        out.gauge("ottla_balancer_move_seconds", "The time since a move under way has begun.", seconds);
+        let totals =
+            shown.totals.iter().map(|((reason, state), count)| (Labels::new([("reason", *reason), ("state", *state)]), *count as f64));
+        out.counter("ottla_balancer_moves", "Moves that are done or were abandoned.", totals);
+        out.count("ottla_balancer_copied_bytes", "Bytes that those moves have copied.", shown.copied_bytes as f64);
+    }
+}

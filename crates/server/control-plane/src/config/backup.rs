@@ -1,0 +1,67 @@
+//! The settings of backups, which Kafka does not have. They are read at the start.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_log::metadata::config::ConfigError;
+use ottla_wire::common::pattern::Pattern;
+
+const ENABLE: &str = "remote.backup.enable";
+const INTERVAL_MS: &str = "remote.backup.interval.ms";
+const SECRET_TOPICS: &str = "remote.backup.secret.topics";
+const SHUTDOWN_TIMEOUT_MS: &str = "remote.backup.shutdown.timeout.ms";
+pub(super) const NAMES: [&str; 4] = [ENABLE, INTERVAL_MS, SECRET_TOPICS, SHUTDOWN_TIMEOUT_MS];
+
+/// The usual names of the topics in which Connect and MirrorMaker keep their connectors' passwords.
+const CONNECT_CONFIGS: &str = ".*connect.*config.*|mm2-configs.*";
+
+pub struct BackupConfig {
+    pub interval: Duration,
+    /// How long the last backup may hold up a stop. The default is below the ten seconds after which
+    /// Docker kills.
+    pub shutdown_timeout: Duration,
+    secret_topics: Pattern,
+    has_default_topics: bool,
+}
+
+impl BackupConfig {
+    /// Returns `None` if the node makes no backups.
+    pub(crate) fn of(properties: &BTreeMap<String, String>) -> Result<Option<BackupConfig>, ConfigError> {
+        let text = |name: &str| properties.get(name).map(|text| text.trim());
+        let invalid = |name: &str, reason: &str| ConfigError::Config(format!("{name}={}: {reason}", text(name).unwrap_or_default()));
+        let is_on = |name: &str| text(name).map_or(Ok(false), |text| text.to_ascii_lowercase().parse::<bool>());
+        if !is_on(ENABLE).map_err(|_| invalid(ENABLE, "expected true or false"))? {
+            let orphan =
+                [INTERVAL_MS, SECRET_TOPICS, SHUTDOWN_TIMEOUT_MS].into_iter().find(|name| text(name).is_some() && text(ENABLE).is_none());
+            return orphan.map_or(Ok(None), |name| Err(invalid(name, "there are no backups without remote.backup.enable=true")));
+        }
+        if is_on("remote.log.storage.system.enable") != Ok(true) {
+            return Err(invalid(ENABLE, "backups go to the bucket of tiered storage; set remote.log.storage.system.enable=true"));
+        }
+        let interval_ms = text(INTERVAL_MS).map_or(Some(60_000), |text| text.parse::<u32>().ok().filter(|&ms| ms > 0));
+        let interval_ms = interval_ms.ok_or_else(|| invalid(INTERVAL_MS, "expected a whole number above 0"))?;
+        let shutdown_timeout_ms = text(SHUTDOWN_TIMEOUT_MS).map_or(Ok(8000), str::parse::<u32>);
+        let shutdown_timeout_ms = shutdown_timeout_ms.map_err(|_| invalid(SHUTDOWN_TIMEOUT_MS, "expected a whole number from 0 on"))?;
+        let secret_topics = Pattern::whole(text(SECRET_TOPICS).unwrap_or(CONNECT_CONFIGS));
+        let secret_topics = secret_topics.map_err(|error| invalid(SECRET_TOPICS, &error.to_string()))?;
+        Ok(Some(BackupConfig {
+            interval: Duration::from_millis(interval_ms.into()),
+            shutdown_timeout: Duration::from_millis(shutdown_timeout_ms.into()),
+            secret_topics,
+            has_default_topics: text(SECRET_TOPICS).is_none(),
+        }))
+    }
+
+    /// Returns whether a topic is backed up only with encryption. `exists` says whether the cluster
+    /// has a topic.
+    pub fn is_secret(&self, topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
+        self.secret_topics.is_match(topic).unwrap_or(true) || (self.has_default_topics && is_of_workers(topic, exists))
+    }
+}
+
+/// Returns whether a topic is the one for configs among Connect's three, which are named after the
+/// workers' `group.id` by default.
+fn is_of_workers(topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
+    let Some((stem, "" | "s" | "-java" | "s-java")) = topic.rsplit_once("config") else { return false };
+    [["offsets", "offset"], ["status", "statuses"]].iter().all(|words| words.iter().any(|word| exists(&format!("{stem}{word}"))))
+}

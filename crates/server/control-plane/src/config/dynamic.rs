@@ -1,0 +1,597 @@
+//! The current configs of a node. Configs that the cluster sets for this broker have the highest
+//! priority, then those that it sets for all brokers, and then the node's own properties.
+//!
+//! Invariant: the current configs are always valid as a whole. A change that would make them
+//! invalid has no effect and is logged, because a record in the metadata log can no longer be
+//! refused. Source: `DynamicBrokerConfig`.
+//!
+//! Differs: Kafka then drops all other changes too. A node that starts would run on its file alone,
+//! and delete records by the retention there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use ottla_log::internal::unapplied::{FALL_BACK, PROVIDERS, is_reference};
+use ottla_log::metadata::config::{self, ConfigError, UpdateMode, synonyms};
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::storage::config::LogConfig;
+use ottla_wire::common::properties::BEYOND_KAFKA;
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::watch;
+
+use super::mentions::Mentions;
+use super::references::{self, resolved};
+use super::{BrokerConfig, Endpoint, stand_ins};
+use crate::config::authorizer::OF_AUTHORIZER;
+
+type Properties = BTreeMap<String, String>;
+
+/// Most configs of a listener must be set for each broker. These may also be set for all brokers.
+const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "num.network.threads"];
+
+/// The configs with these prefixes change together, so that no listener opens with half of its security.
+const LISTENER_PREFIXES: [&str; 5] = ["listener", "advertised.listeners", "ssl.", "sasl.", "principal."];
+
+const TIMESTAMP_TYPE: &str = "log.message.timestamp.type";
+const REFUSES_RECORDS: &str = "; topics without a message.timestamp.type of their own refuse records until it is set again";
+
+/// Thread counts that one change may at most double or halve.
+const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
+
+/// The dynamic configs that a running broker does not follow, and what the log says of a change. The
+/// listeners report their own.
+const READ_AT_START: [(&str, &str); 2] = [
+    ("num.replica.fetchers", "counts only after a restart of this broker"),
+    ("num.recovery.threads.per.data.dir", "counts only after a restart of this broker, and only in its properties file"),
+];
+
+/// A part of the node that can refuse a change of the configs.
+pub trait Reconfigurable: std::fmt::Debug + Send + Sync {
+    fn validate(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String>;
+}
+
+/// A config as it is stored, and with its references resolved.
+#[derive(Clone, Debug, PartialEq)]
+struct Entry {
+    text: String,
+    value: String,
+}
+
+impl Entry {
+    fn literal(text: &str) -> Entry {
+        Entry { text: text.to_owned(), value: text.to_owned() }
+    }
+}
+
+/// The configs for all brokers, and then those for this one.
+type Layers = [BTreeMap<String, Entry>; 2];
+
+/// The stored configs that are valid one by one, and the errors for the log.
+#[derive(Debug, Default, PartialEq)]
+struct Reading {
+    layers: Layers,
+    errors: BTreeSet<String>,
+    lacks_timestamp_type: bool,
+}
+
+/// What an update remembers, so that the next one repeats neither its work nor its errors.
+#[derive(Debug, Default)]
+struct LastUpdate {
+    seen: Reading,
+    applied: Layers,
+    logged: BTreeSet<String>,
+}
+
+/// The configs from each source, and the result.
+#[derive(Debug)]
+pub struct Snapshot {
+    /// The configs that are set for all brokers of the cluster.
+    pub defaults: Properties,
+    /// The configs that are set for this broker.
+    pub broker: Properties,
+    pub(super) current: Arc<BrokerConfig>,
+}
+
+/// The current configs of a node.
+#[derive(Debug)]
+pub struct DynamicConfig {
+    static_config: Arc<BrokerConfig>,
+    snapshot: watch::Sender<Arc<Snapshot>>,
+    mentions: Mentions,
+    last_update: Mutex<LastUpdate>,
+    lacks_timestamp_type: AtomicBool,
+    has_lacked_timestamp_type: AtomicBool,
+    /// The wrapper keeps this public type unwind safe.
+    reconfigurable: OnceLock<AssertUnwindSafe<Arc<dyn Reconfigurable>>>,
+}
+
+impl DynamicConfig {
+    /// Returns the configs of a node that has no metadata yet: its own properties.
+    pub fn new(static_config: Arc<BrokerConfig>) -> DynamicConfig {
+        let current = Arc::clone(&static_config);
+        let snapshot = Snapshot { defaults: Properties::new(), broker: Properties::new(), current };
+        DynamicConfig {
+            static_config,
+            snapshot: watch::Sender::new(Arc::new(snapshot)),
+            mentions: Mentions::default(),
+            last_update: Mutex::default(),
+            lacks_timestamp_type: AtomicBool::new(false),
+            has_lacked_timestamp_type: AtomicBool::new(false),
+            reconfigurable: OnceLock::new(),
+        }
+    }
+
+    /// Has [`DynamicConfig::validate`] ask `part` too.
+    #[doc(hidden)]
+    pub fn validate_with(&self, part: Arc<dyn Reconfigurable>) {
+        self.reconfigurable.get_or_init(|| AssertUnwindSafe(part));
+    }
+
+    /// Returns the node's own properties.
+    pub fn static_config(&self) -> &Arc<BrokerConfig> {
+        &self.static_config
+    }
+
+    /// Returns the current configs.
+    pub fn current(&self) -> Arc<BrokerConfig> {
+        Arc::clone(&self.snapshot.borrow().current)
+    }
+
+    /// Waits until the current configs are no longer `known`, and returns them.
+    pub async fn changed(&self, known: &Arc<BrokerConfig>) -> Arc<BrokerConfig> {
+        let mut changes = self.snapshot.subscribe();
+        // The sender exists as long as `self`.
+        let _ = changes.wait_for(|snapshot| !Arc::ptr_eq(&snapshot.current, known)).await;
+        self.current()
+    }
+
+    #[doc(hidden)]
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        Arc::clone(&self.snapshot.borrow())
+    }
+
+    /// Returns false if this node has always known the default timestamp type.
+    #[doc(hidden)]
+    pub fn has_lacked_timestamp_type(&self) -> bool {
+        self.has_lacked_timestamp_type.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a log of `topic` with these configs has its true timestamp type. No guess is safe:
+    /// `CreateTime` lets old timestamps expire at once, and `LogAppendTime` replaces them.
+    #[doc(hidden)]
+    pub fn is_timestamp_type_right(&self, image: &MetadataImage, topic: &str, of_log: &LogConfig) -> bool {
+        let is_own = image.configs.value(&ConfigResource::topic(topic), "message.timestamp.type").is_some();
+        // A log gets its new configs a moment after the node.
+        (is_own || !self.lacks_timestamp_type.load(Ordering::Acquire))
+            && of_log.message_timestamp_type == self.log_config(image, topic).message_timestamp_type
+    }
+
+    /// Returns the configs of `topic`: those that `image` sets on it, and the current ones of this
+    /// node for all others.
+    pub fn log_config(&self, image: &MetadataImage, topic: &str) -> Arc<LogConfig> {
+        let resource = ConfigResource { type_: ConfigResourceType::Topic, name: topic.to_owned() };
+        let none = Properties::new();
+        self.current().log_config(image.configs.resource(&resource).map_or(&none, |set| set))
+    }
+
+    /// Returns the `max.decompressed.message.bytes` of `topic`, or `None` for the default, which
+    /// limits nothing. [`LogConfig`] lacks it, because programs construct that struct.
+    #[doc(hidden)]
+    pub fn max_decompressed_message_bytes(&self, image: &MetadataImage, topic: &str) -> Option<NonZeroU32> {
+        let definition = config::topic().get("max.decompressed.message.bytes")?;
+        let resource = ConfigResource { type_: ConfigResourceType::Topic, name: topic.to_owned() };
+        let own = image.configs.value(&resource, definition.name).and_then(|text| definition.parse(text).ok());
+        let value = own.or_else(|| self.current().topic_values.get(definition.name).cloned())?;
+        let limit = value.as_i32().filter(|_| definition.default_value().is_ok_and(|default| default != value))?;
+        NonZeroU32::new(limit.unsigned_abs())
+    }
+
+    /// Applies the configs that `image` sets for brokers. Returns whether the current configs have
+    /// changed.
+    pub fn update(&self, image: &MetadataImage) -> bool {
+        let mut last = self.last_update.lock();
+        let seen = self.read(image, &last.applied, false);
+        if seen == last.seen {
+            return false;
+        }
+        last.seen = seen;
+        let Reading { layers: wanted, mut errors, lacks_timestamp_type } = self.read(image, &last.applied, true);
+        let (layers, current) = match self.config_of(&wanted) {
+            Ok(current) => (wanted, Arc::new(current)),
+            Err(_) => self.closest(&last.applied, &wanted, &mut errors),
+        };
+        for error in errors.difference(&last.logged) {
+            tracing::error!("{error}");
+        }
+        last.logged = errors;
+        self.has_lacked_timestamp_type.fetch_or(lacks_timestamp_type, Ordering::Relaxed);
+        if layers == last.applied {
+            self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Release);
+            return false;
+        }
+        let [defaults, broker] = texts(&layers);
+        self.snapshot.send_replace(Arc::new(Snapshot { defaults, broker, current }));
+        self.lacks_timestamp_type.store(lacks_timestamp_type, Ordering::Release);
+        last.applied = layers;
+        true
+    }
+
+    /// Reads the configs that `image` sets for this node. Those in `applied` are resolved again only
+    /// with `refresh`, and keep their value if the file behind a reference is missing.
+    fn read(&self, image: &MetadataImage, applied: &Layers, refresh: bool) -> Reading {
+        let own = ConfigResource { type_: ConfigResourceType::Broker, name: self.static_config.node_id.to_string() };
+        let mut reading = Reading::default();
+        for (resource, per_broker, scope) in [(ConfigResource::broker_default(), false, "all brokers"), (own, true, "this broker")] {
+            let Some(set) = image.configs.resource(&resource) else { continue };
+            let at = usize::from(per_broker);
+            for (name, text) in set.iter() {
+                let known = applied[at].get(name).filter(|entry| entry.text == *text);
+                let value = match known {
+                    Some(entry) if !refresh => Ok(entry.value.clone()),
+                    _ => applicable(name, text, set, per_broker, &self.static_config),
+                };
+                let decides_timestamps = name == TIMESTAMP_TYPE && (value.is_ok() || is_reference(text));
+                if value.is_err() && is_reference(text) && self.static_config.is_broker() {
+                    let advice = "mend or delete it before one of them runs";
+                    reading.errors.insert(format!("Apache Kafka's brokers may fail on {name} of {scope} too, {FALL_BACK}; {advice}"));
+                }
+                let entry = match value {
+                    Ok(value) => Some(Entry { text: text.clone(), value }),
+                    Err(error) if known.is_some() => {
+                        reading.errors.insert(format!("a dynamic broker config keeps its last value: {name} of {scope}: {error}"));
+                        known.cloned()
+                    }
+                    Err(error) => {
+                        let stand_in = stand_ins::of_broker_config(name);
+                        let remark = if decides_timestamps { REFUSES_RECORDS.to_owned() } else { stand_ins::remark(stand_in) };
+                        reading.errors.insert(format!("a dynamic broker config is ignored: {name} of {scope}: {error}{remark}"));
+                        stand_in.map(Entry::literal)
+                    }
+                };
+                if decides_timestamps {
+                    reading.lacks_timestamp_type = entry.is_none();
+                }
+                reading.layers[at].extend(entry.map(|entry| (name.clone(), entry)));
+            }
+        }
+        reading
+    }
+
+    /// Makes each change from `applied` to `wanted` that leaves the configs valid, and adds the others
+    /// to `errors`. A config changes in both layers at once, so that a hidden default stays hidden.
+    fn closest(&self, applied: &Layers, wanted: &Layers, errors: &mut BTreeSet<String>) -> (Layers, Arc<BrokerConfig>) {
+        let names = applied.iter().chain(wanted).flat_map(BTreeMap::keys).map(String::as_str);
+        let changed = names.filter(|name| applied.iter().zip(wanted).any(|(old, new)| old.get(*name) != new.get(*name))).collect_set();
+        let (of_listeners, others): (Vec<&str>, Vec<&str>) =
+            changed.into_iter().partition(|name| LISTENER_PREFIXES.iter().any(|prefix| name.starts_with(*prefix)));
+        let mut steps: Vec<Vec<&str>> = others.into_iter().map(|name| vec![name]).chain([of_listeners]).collect();
+        let mut reached = (applied.clone(), self.current());
+        let mut take = |names: &[&str], stand_in: Option<&str>| -> Result<(), ConfigError> {
+            let mut layers = reached.0.clone();
+            for (layer, wanted) in layers.iter_mut().zip(wanted) {
+                for &name in names {
+                    match wanted.get(name) {
+                        Some(entry) => layer.insert(name.to_owned(), stand_in.map_or_else(|| entry.clone(), Entry::literal)),
+                        None => layer.remove(name),
+                    };
+                }
+            }
+            let current = Arc::new(self.config_of(&layers)?);
+            reached = (layers, current);
+            Ok(())
+        };
+        // One change may make room for another.
+        loop {
+            let before = steps.len();
+            steps.retain(|names| take(names, None).is_err());
+            if steps.len() == before {
+                break;
+            }
+        }
+        for names in &steps {
+            let Err(error) = take(names, None) else { continue };
+            let stand_in = names.first().copied().and_then(stand_ins::of_broker_config);
+            let remark = stand_ins::remark(stand_in.filter(|_| take(names, stand_in).is_ok()));
+            errors.insert(format!("a dynamic broker config could not be applied: {}: {error}{remark}", names.join(", ")));
+        }
+        reached
+    }
+
+    fn config_of(&self, layers: &Layers) -> Result<BrokerConfig, ConfigError> {
+        let entries = layers.iter().flatten().filter(|(name, _)| !name.starts_with(PROVIDERS));
+        self.overridden(entries.map(|(name, entry)| (name.clone(), entry.value.clone())).collect(), &texts(layers).each_ref())
+    }
+
+    /// Checks whether these configs would be valid as all the configs that are set for this broker
+    /// (`per_broker`) or for all brokers.
+    pub fn validate(&self, configs: &Properties, per_broker: bool) -> Result<(), ConfigError> {
+        let none = |names: BTreeSet<&str>, text: &str| {
+            if names.is_empty() {
+                return Ok(());
+            }
+            let names: Vec<_> = names.into_iter().collect();
+            Err(ConfigError::Config(format!("{text}: [{}]", names.join(", "))))
+        };
+        let named = |wanted: fn(&str) -> bool| configs.keys().map(String::as_str).filter(|name| wanted(name)).collect_set();
+        none(named(is_static), "Cannot update these configs dynamically")?;
+        none(named(is_security), "These security configs can be dynamically updated only per-listener using the listener prefix")?;
+        super::balancer::check_dynamic(configs, per_broker)?;
+        let snapshot = self.snapshot();
+        references::check_request(configs, if per_broker { &snapshot.broker } else { &snapshot.defaults }, &self.static_config)?;
+        validate_values(&resolved(configs, &self.static_config)?)?;
+        if !per_broker {
+            none(named(is_per_broker), "Cannot update these configs at default cluster level, broker id must be specified")?;
+        }
+        let merged = if per_broker { self.merged(&[&snapshot.defaults, configs]) } else { self.merged(&[configs, &snapshot.broker]) };
+        let merged = merged.map_err(|error| match error {
+            ConfigError::Requirement(text) => ConfigError::Requirement(format!("requirement failed: {text}")),
+            error => error,
+        })?;
+        self.validate_change(&merged)
+    }
+
+    /// Returns the node's properties, overridden by each of the `layers` in turn.
+    fn merged(&self, layers: &[&Properties]) -> Result<BrokerConfig, ConfigError> {
+        let mut values = Vec::new();
+        for layer in layers {
+            values.extend(resolved(layer, &self.static_config)?);
+        }
+        self.overridden(values, layers)
+    }
+
+    /// Returns the node's properties, overridden by the resolved `values` of `layers`. A config also
+    /// replaces its earlier synonyms.
+    fn overridden(&self, values: Vec<(String, String)>, layers: &[&Properties]) -> Result<BrokerConfig, ConfigError> {
+        let mut merged = self.static_config.originals().clone();
+        for (name, value) in values {
+            if synonyms::without_listener_prefix(&name).is_none() {
+                for synonym in synonyms::of_broker_config(&name) {
+                    merged.remove(synonym);
+                }
+            }
+            merged.insert(name, value);
+        }
+        let mut config = BrokerConfig::reparsed(merged, &self.static_config)?;
+        config.references = references::renewable(layers, &self.static_config);
+        Ok(config)
+    }
+
+    /// Refuses valid configs to which a node cannot change while it runs.
+    fn validate_change(&self, new: &BrokerConfig) -> Result<(), ConfigError> {
+        let current = self.current();
+        for name in THREAD_COUNTS {
+            let (old, new) = (current.long(name), new.long(name));
+            let count = format!("Dynamic thread count update validation failed for {name}={new}");
+            if new < old / 2 {
+                return Err(refused(&format!("{count}, value should be at least half the current value {old}")));
+            }
+            if new > old * 2 {
+                return Err(refused(&format!("{count}, value should not be greater than double the current value {old}")));
+            }
+        }
+        let (old, new_threads) = (current.log_cleaner_threads, new.log_cleaner_threads);
+        if new_threads < 1 {
+            return Err(refused("Log cleaner threads should be at least 1"));
+        } else if new_threads < old / 2 {
+            return Err(refused(&format!("Log cleaner threads cannot be reduced to less than half the current value {old}")));
+        } else if new_threads > old * 2 {
+            return Err(refused(&format!("Log cleaner threads cannot be increased to more than double the current value {old}")));
+        }
+        for (name, whole, local) in [
+            ("retention.ms", new.log_retention_ms(), new.long("log.local.retention.ms")),
+            ("retention.bytes", new.long("log.retention.bytes"), new.long("log.local.retention.bytes")),
+        ] {
+            let reason = match local {
+                -2 => continue,
+                -1 if whole > -1 => format!("Value must not be -1 as log.{name} value is set as {whole}."),
+                _ if whole > -1 && local > whole => format!("Value must not be more than log.{name} property value: {whole}"),
+                _ => continue,
+            };
+            return Err(refused(&ConfigError::invalid_value(&format!("log.local.{name}"), local, &reason).to_string()));
+        }
+        for (unit, retention) in [("ms", new.log_retention_ms()), ("bytes", new.long("log.retention.bytes"))] {
+            let checked = ottla_log::internal::check_remote_copy_lag(unit, retention, &|name| new.long(name));
+            checked.map_err(|error| refused(&error.to_string()))?;
+        }
+        let moved = |new: &&Endpoint| self.static_config.listeners.iter().any(|old| old.listener == new.listener && old != *new);
+        if let Some(Endpoint { listener, .. }) = new.listeners.iter().find(moved) {
+            let text = format!("listener {listener} has its address in the node's properties, and only a restart changes it");
+            return Err(refused(&text));
+        }
+        let names = |endpoints: &[Endpoint]| endpoints.iter().map(|endpoint| endpoint.listener.clone()).collect::<Vec<_>>();
+        // Differs: if `advertised.listeners` is not set, it has the value of `listeners`, and Kafka
+        // then refuses to remove any listener. This broker allows it.
+        let advertised = if current.originals().contains_key("advertised.listeners") { &*current.advertised_listeners } else { &[] };
+        let (advertised, listeners) = (names(advertised), names(&new.listeners));
+        if !advertised.iter().all(|listener| listeners.contains(listener)) {
+            let sets = (advertised.join(", "), listeners.join(", "));
+            return Err(refused(&format!("Advertised listeners 'Set({})' must be a subset of listeners 'Set({})'", sets.0, sets.1)));
+        }
+        self.reconfigurable.get().map_or(Ok(()), |part| part.validate(&current, new).map_err(|reason| refused(&reason)))
+    }
+}
+
+fn texts(layers: &Layers) -> [Properties; 2] {
+    layers.each_ref().map(|layer| layer.iter().map(|(name, entry)| (name.clone(), entry.text.clone())).collect_map())
+}
+
+/// Returns Kafka's text for a change that a part of the node cannot follow. The text is odd because
+/// Kafka mixes up the cause and the message of its exception.
+fn refused(reason: &str) -> ConfigError {
+    ConfigError::Config(format!(
+        "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for configuration Invalid dynamic configuration"
+    ))
+}
+
+impl DynamicConfig {
+    /// Logs the warnings that the publication of a first `image` would.
+    #[doc(hidden)]
+    pub fn mention_all(&self, image: &MetadataImage) {
+        self.mentions.tell(image, &self.static_config, image.configs.iter().map(|(resource, _)| resource));
+    }
+}
+
+impl Publisher for DynamicConfig {
+    fn name(&self) -> &str {
+        "DynamicConfig"
+    }
+
+    fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        let old = self.current();
+        if self.update(image) && old.is_broker() {
+            let new = self.current();
+            for (name, advice) in READ_AT_START.into_iter().filter(|(name, _)| old.long(name) != new.long(name)) {
+                tracing::warn!("{name}={} {advice}", new.long(name));
+            }
+        }
+        self.mentions.tell(image, &self.static_config, delta.changed_configs());
+    }
+}
+
+/// Returns whether only a restart changes this broker config.
+pub(super) fn is_static(name: &str) -> bool {
+    OF_AUTHORIZER.contains(&name)
+        || super::metrics::is_known(name)
+        || super::schema_validation::is_known(name)
+        || super::backup::NAMES.contains(&name)
+        || super::scrub::NAMES.contains(&name)
+        || ottla_controller::topic_policy::NAMES.contains(&name)
+        || name == super::HANG_TIMEOUT
+        || config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
+}
+
+/// Returns whether this is a config for keys and certificates without the prefix of a listener.
+fn is_security(name: &str) -> bool {
+    const CONFIGS: [&str; 10] = [
+        "ssl.keystore.type",
+        "ssl.keystore.location",
+        "ssl.keystore.password",
+        "ssl.key.password",
+        "ssl.keystore.certificate.chain",
+        "ssl.keystore.key",
+        "ssl.truststore.type",
+        "ssl.truststore.location",
+        "ssl.truststore.password",
+        "ssl.truststore.certificates",
+    ];
+    CONFIGS.contains(&name) || (name.starts_with("ssl.") && BEYOND_KAFKA.iter().any(|(known, _)| *known == name))
+}
+
+/// Returns whether an open listener follows a change of this config, given without its prefix.
+pub(crate) fn is_reconfigurable(name: &str) -> bool {
+    is_security(name) || CLUSTER_WIDE_LISTENER_CONFIGS.contains(&name)
+}
+
+/// Returns whether this config must not be set for all brokers at once.
+fn is_per_broker(name: &str) -> bool {
+    match synonyms::without_listener_prefix(name) {
+        Some(base) => !CLUSTER_WIDE_LISTENER_CONFIGS.contains(&base),
+        None => config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::PerBroker),
+    }
+}
+
+/// Checks that every value has the type and the bounds of its config, and needs nothing that this
+/// program does not have.
+fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
+    super::structured::check(configs)?;
+    let text_of = |name: &str| {
+        configs
+            .get(name)
+            .or_else(|| configs.iter().find(|(set, _)| synonyms::without_listener_prefix(set) == Some(name)).map(|(_, text)| text))
+    };
+    config::dynamic_broker()
+        .iter()
+        .filter_map(|definition| Some((definition, text_of(definition.name)?)))
+        .try_for_each(|(definition, text)| definition.parse(text).and_then(|_| definition.check_effect(text)))
+}
+
+/// Returns the value of one of `configs`. Refuses static configs, invalid values, and per-broker
+/// configs that are set for all brokers.
+fn applicable(name: &str, text: &str, configs: &Properties, per_broker: bool, node: &BrokerConfig) -> Result<String, ConfigError> {
+    let value = references::resolve(name, text, configs, node)?;
+    validate_values(&BTreeMap::from([(name.to_owned(), value.clone())]))?;
+    let is_misplaced = if per_broker { super::balancer::NAMES.contains(&name) } else { is_per_broker(name) };
+    if is_static(name) || is_security(name) || is_misplaced {
+        return Err(ConfigError::Config("it cannot be set there".to_owned()));
+    }
+    Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::protocol::messages::ConfigRecord;
+
+    fn node(pairs: &[(&str, &str)]) -> DynamicConfig {
+        let properties = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&properties).expect("valid")))
+    }
+
+    /// Returns an image in which these configs are set. Each has the id of a broker or an empty
+    /// text, its name and its value.
+    fn image(configs: &[(&str, &str, &str)]) -> MetadataImage {
+        let mut delta = MetadataDelta::new(Arc::default());
+        for (broker, name, value) in configs {
+            let record = ConfigRecord {
+                resource_type: ConfigResourceType::Broker.code(),
+                resource_name: (*broker).to_owned(),
+                name: (*name).to_owned(),
+                value: Some((*value).to_owned()),
+                ..Default::default()
+            };
+            delta.replay(&MetadataRecord::from(record)).expect("replayed");
+        }
+        delta.apply(Provenance::default())
+    }
+
+    #[test]
+    fn this_brokers_configs_come_before_those_of_all_and_both_before_the_file() {
+        let node = node(&[("message.max.bytes", "100")]);
+        assert_eq!(node.current().message_max_bytes, 100);
+        assert!(node.update(&image(&[("", "message.max.bytes", "200")])));
+        assert_eq!(node.current().message_max_bytes, 200);
+        let both = image(&[("", "message.max.bytes", "200"), ("1", "message.max.bytes", "300"), ("2", "message.max.bytes", "400")]);
+        assert!(node.update(&both));
+        assert_eq!(node.current().message_max_bytes, 300);
+        assert!(!node.update(&both), "nothing new");
+        assert!(node.update(&image(&[])));
+        assert_eq!(node.current().message_max_bytes, 100);
+    }
+
+    #[test]
+    fn a_dynamic_config_hides_its_synonyms_in_the_file() {
+        let node = node(&[("log.retention.ms", "5")]);
+        node.update(&image(&[("", "log.retention.ms", "7")]));
+        assert_eq!(node.log_config(&image(&[]), "t").retention_ms, 7);
+    }
+
+    #[test]
+    fn what_cannot_apply_is_ignored() {
+        let node = node(&[]);
+        node.update(&image(&[
+            ("", "num.partitions", "7"),
+            ("", "message.max.bytes", "many"),
+            ("", "listeners", "PLAINTEXT://:1"),
+            ("", "log.retention.bytes", "9"),
+        ]));
+        let current = node.current();
+        assert_eq!((current.num_partitions, current.message_max_bytes, current.long("log.retention.bytes")), (1, 1_048_588, 9));
+        assert_eq!(current.listeners[0].port, 9092);
+    }
+
+    #[test]
+    fn a_change_that_cannot_be_applied_holds_back_no_other() {
+        let node = node(&[]);
+        node.update(&image(&[("", "message.max.bytes", "200")]));
+        assert!(node.update(&image(&[("", "message.max.bytes", "300"), ("", "log.roll.ms", "0")])));
+        assert_eq!(node.current().message_max_bytes, 300);
+    }
+}

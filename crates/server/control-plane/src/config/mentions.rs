@@ -1,0 +1,69 @@
+//! Logs warnings about stored configs that are unknown, have no effect, or that some nodes cannot follow.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_controller::validation_backup;
+use ottla_log::internal::unapplied;
+use ottla_log::metadata::config;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::sync::Mutex;
+
+use super::{BrokerConfig, stand_ins};
+
+/// What the log has said already.
+#[derive(Debug, Default)]
+pub(super) struct Mentions {
+    /// Each config is mentioned once, because thousands of topics may have it.
+    ignored: Mutex<BTreeSet<String>>,
+    /// By broker: the warnings that still apply.
+    unapplied: Mutex<BTreeMap<String, BTreeSet<String>>>,
+}
+
+impl Mentions {
+    pub(super) fn tell<'a>(&self, image: &MetadataImage, node: &BrokerConfig, changed: impl IntoIterator<Item = &'a ConfigResource>) {
+        for resource in changed {
+            let configs = || image.configs.resource(resource).into_iter().flat_map(|set| set.iter());
+            configs().for_each(|(name, text)| self.tell_if_ignored(resource, name, text));
+            if resource.type_ == ConfigResourceType::Broker && !validation_backup::is_backup(resource) {
+                let warnings = configs().flat_map(|(name, text)| unapplied::warnings(&resource.name, name, text));
+                let of_secrets = configs().filter_map(|(name, text)| unapplied::warning_of_secret(name, text, node.originals()));
+                self.tell_new(&resource.name, warnings.chain(of_secrets).collect_set());
+            }
+        }
+    }
+
+    fn tell_new(&self, resource: &str, warnings: BTreeSet<String>) {
+        let mut all = self.unapplied.lock();
+        let told = all.entry(resource.to_owned()).or_default();
+        for warning in warnings.difference(told) {
+            tracing::warn!(kind = ConfigResourceType::Broker.name(), resource, "{warning}");
+        }
+        *told = warnings;
+    }
+
+    fn tell_if_ignored(&self, resource: &ConfigResource, name: &str, text: &str) {
+        let definition = match resource.type_ {
+            ConfigResourceType::Topic => config::topic().get(name),
+            ConfigResourceType::Group => config::group().get(name),
+            ConfigResourceType::ClientMetrics => config::client_metrics().get(name),
+            ConfigResourceType::Broker if validation_backup::is_backup(resource) => return,
+            ConfigResourceType::Broker => super::definition(name),
+            ConfigResourceType::BrokerLogger => return,
+        };
+        // The warning does not contain the value of an unknown config, which may be a secret.
+        let said = match definition {
+            Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => {
+                Some(format!("{name}={text} is invalid and is ignored{}", stand_ins::remark(stand_ins::of_topic_config(name))))
+            }
+            Some(definition) => definition.no_effect(text).map(|reason| format!("{name}={text} has no effect: {reason}")),
+            None if super::is_known(name) => None,
+            None => Some(super::unknown_config(name)),
+        };
+        let Some(said) = said else { return };
+        if self.ignored.lock().insert(name.to_owned()) {
+            let (kind, resource) = (resource.type_.name(), &resource.name);
+            tracing::warn!(kind, resource, "{said}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! The settings of the endpoint for metrics, which Kafka does not have. They are read at the start.
+//!
+//! Invariant: a setting that is meant to guard the endpoint guards it, or the node does not start.
+
+use ottla_log::metadata::config::variables;
+use ottla_security::secret::Secret;
+use ottla_security::settings::Settings;
+
+use super::{BrokerConfig, METRICS_LISTENER};
+
+const USERNAME: &str = "metrics.username";
+pub(super) const PASSWORD: &str = "metrics.password";
+const PER_PARTITION_ENABLE: &str = "metrics.per.partition.enable";
+
+/// What the node's properties say about the endpoint, besides its address.
+pub struct MetricsConfig {
+    /// The node's `ssl.*`, before which `metrics.ssl.*` counts. `None` without TLS.
+    pub tls: Option<Settings>,
+    /// `USERNAME:PASSWORD`.
+    pub login: Option<Secret>,
+    /// Whether single partitions have series.
+    pub per_partition: bool,
+}
+
+impl MetricsConfig {
+    pub fn of(config: &BrokerConfig) -> Result<MetricsConfig, String> {
+        let settings = config.settings();
+        let scheme = settings.text(METRICS_LISTENER).map(|address| split_scheme(address).0);
+        for name in config.originals().keys().filter(|name| name.starts_with("metrics.ssl.")) {
+            if !is_known(name) {
+                return Err(format!("{name} is not a setting of TLS; correct the name, or remove it"));
+            }
+            if scheme == Some("http") {
+                return Err(format!("{name} has no effect without TLS; set {METRICS_LISTENER}=https://HOST:PORT, or remove it"));
+            }
+        }
+        let login = match (settings.raw(USERNAME), settings.raw(PASSWORD)) {
+            (None, None) => None,
+            (Some(username), _) if username.contains(':') => return Err(format!("{USERNAME} cannot contain a colon")),
+            (Some(username), Some(password)) if !username.is_empty() && !password.is_empty() => {
+                Some(Secret::new(format!("{username}:{password}")))
+            }
+            _ => return Err(format!("{USERNAME} and {PASSWORD} must both have a value; set both, or remove both")),
+        };
+        Ok(MetricsConfig {
+            // Settings take any prefix in the way in which they take that of a mechanism.
+            tls: (scheme == Some("https")).then(|| settings.of_mechanism("metrics")),
+            login,
+            per_partition: settings.boolean(PER_PARTITION_ENABLE, true).map_err(|error| error.to_string())?,
+        })
+    }
+}
+
+/// Returns `http` or `https`, and the rest of the value of `metrics.listener`.
+pub fn split_scheme(address: &str) -> (&'static str, &str) {
+    match address.trim().split_once("://") {
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => ("https", rest),
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => ("http", rest),
+        _ => ("http", address),
+    }
+}
+
+/// Returns `ssl.key.password` for `metrics.ssl.key.password`.
+pub(super) fn tls_setting(name: &str) -> Option<&str> {
+    name.strip_prefix("metrics.").filter(|rest| rest.starts_with("ssl."))
+}
+
+pub(super) fn is_known(name: &str) -> bool {
+    [USERNAME, PASSWORD, PER_PARTITION_ENABLE].contains(&name) || tls_setting(name).is_some_and(variables::is_known)
+}

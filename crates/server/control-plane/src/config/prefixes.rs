@@ -1,0 +1,176 @@
+//! Finds the settings that reach no listener because their name is slightly wrong: in the listener,
+//! in the SASL mechanism or in the config itself.
+//!
+//! Differs: Kafka ignores them. Here one that would keep somebody out is refused, and the log names
+//! the others. Nodes often share a file, so the settings of a listener that only
+//! `listener.security.protocol.map` knows are never refused.
+
+use ottla_log::metadata::config::{self, ConfigError, variables};
+use ottla_wire::common::suggest;
+use ottla_wire::internal::SharedSort;
+
+use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, is_known};
+
+/// Without it, the whole realm gets in, and `kafka/ANYTHING` is the user `kafka`.
+const KERBEROS_RULES: &str = "sasl.kerberos.principal.to.local.rules";
+
+/// The beginnings of the configs without which a listener lets in more clients.
+const GUARDS: [&str; 16] = [
+    "connections.max.reauth.ms",
+    "max.connection",
+    "sasl.enabled.mechanisms",
+    "sasl.jaas.config",
+    KERBEROS_RULES,
+    "sasl.oauthbearer.expected.",
+    "sasl.oauthbearer.jwks.endpoint.url",
+    "sasl.server.callback.handler.class",
+    "ssl.ca.",
+    "ssl.cipher.suites",
+    "ssl.client.auth",
+    "ssl.crl",
+    "ssl.enabled.protocols",
+    "ssl.principal.mapping.rules",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+];
+
+/// The configs whose absence nobody notices, because every client still gets in. A name that is
+/// nearly one of these is refused.
+const SILENT_GUARDS: [&str; 7] = [
+    "authorizer.class.name",
+    KERBEROS_RULES,
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.expected.issuer",
+    "sasl.oauthbearer.jwks.endpoint.url",
+    "ssl.client.auth",
+    "ssl.truststore.location",
+];
+
+/// The configs that each listener has for itself, besides those of TLS and SASL.
+const PER_LISTENER: [&str; 6] = [
+    FIRST_MESSAGE_TIMEOUT,
+    "connections.max.reauth.ms",
+    "max.connection.creation.rate",
+    "max.connections",
+    "num.network.threads",
+    "principal.builder.class",
+];
+
+/// The properties of `ottla certificates` and `--secure` have this map, and prepare a listener SSL
+/// that a node need not open. That is not worth a warning.
+const GENERATED_MAP: &str = "SASL_SSL:SASL_SSL,SSL:SSL,CONTROLLER:SSL";
+const GENERATED_SPARE: &str = "listener.name.ssl.ssl.client.auth";
+/// The super user by which those properties are known after the map has been changed.
+const GENERATED_USER: &str = "User:ottla-node";
+
+/// Returns a warning for each setting that reaches no listener, or refuses it.
+pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
+    let mut warnings = Vec::new();
+    let is_generated = config.originals().get("listener.security.protocol.map").is_some_and(|map| map.trim() == GENERATED_MAP);
+    for (name, value) in config.originals().iter().filter(|(name, _)| !is_generated || *name != GENERATED_SPARE) {
+        let Some(Stray { problem, may_be_meant }) = misspelt(config, name).or_else(|| misdirected(config, name)) else { continue };
+        if may_be_meant && !["", "none"].contains(&value.trim()) && !is_left_over(config, name) {
+            return Err(ConfigError::Config(format!("{name} would keep nobody out: {problem}; correct the name, or remove the setting")));
+        }
+        warnings.push(format!("{name} has no effect: {problem}"));
+    }
+    Ok(warnings)
+}
+
+/// Recognises a generated setting for a listener that the user has replaced, unless the replacement
+/// has lost its guard. A listener with SASL but without logins lets nobody in.
+fn is_left_over(config: &BrokerConfig, name: &str) -> bool {
+    let is_set = |name: &str| config.originals().contains_key(name);
+    let is_guarded = |endpoint: &Endpoint| {
+        let own = format!("listener.name.{}.ssl.client.auth", endpoint.listener.to_lowercase());
+        endpoint.security_protocol != SecurityProtocol::Ssl || is_set(&own) || is_set("ssl.client.auth")
+    };
+    let is_login = name.starts_with("listener.name.sasl_ssl.") && name.ends_with(".sasl.jaas.config");
+    config.originals().get("super.users").is_some_and(|users| users.contains(GENERATED_USER))
+        && (is_login || (name == GENERATED_SPARE && config.listeners.iter().all(is_guarded)))
+}
+
+/// A setting that reaches no listener.
+struct Stray {
+    problem: String,
+    /// Whether it may be meant to keep somebody out of a listener of this node.
+    may_be_meant: bool,
+}
+
+/// Recognises an unknown name that is nearly that of a guard which is not set.
+fn misspelt(config: &BrokerConfig, name: &str) -> Option<Stray> {
+    let base = variables::without_prefixes(name);
+    if is_known(name) {
+        return None;
+    }
+    let near = config::suggestion(base, config::broker()).filter(|near| SILENT_GUARDS.contains(near) && is_needed(config, near))?;
+    let meant = format!("{}{near}", &name[..name.len() - base.len()]);
+    let is_set = config.originals().contains_key(&meant);
+    (!is_set).then(|| Stray { problem: format!("it is unknown, and probably means {meant}"), may_be_meant: true })
+}
+
+/// Recognises a name whose prefix leads to no listener that reads the config.
+fn misdirected(config: &BrokerConfig, name: &str) -> Option<Stray> {
+    let lower = name.to_lowercase();
+    if !lower.starts_with("listener") {
+        return None;
+    }
+    let guard = GUARDS.into_iter().find(|guard| lower.contains(&format!(".{guard}")) && is_needed(config, guard));
+    let could_read = |endpoint: &&Endpoint| guard.is_some_and(|guard| reads(endpoint.security_protocol, guard));
+    let readers: Vec<&Endpoint> = config.listeners.iter().filter(could_read).collect();
+    let Some((listener, rest)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
+        let problem = "the settings of a listener begin with listener.name.NAME. in lower case".to_owned();
+        return guard.map(|_| Stray { problem, may_be_meant: !readers.is_empty() });
+    };
+    let own = config.listeners.iter().map(|endpoint| &endpoint.listener).chain(&config.controller_listener_names);
+    let mut own: Vec<String> = own.map(|name| name.to_lowercase()).collect();
+    own.shared_sort();
+    own.dedup();
+    if !own.iter().any(|name| name == listener) {
+        let hint = suggest::closest(listener, own.iter().map(String::as_str)).map(|near| format!(" (did you mean {near}?)"));
+        let problem = format!("'{listener}' is not one of this node's listeners, {}{}", own.join(", "), hint.unwrap_or_default());
+        // The map usually has the protocols' own names, whether or not a listener is called so. Such a
+        // name is probably meant for a listener with a name of its own that lacks the setting.
+        let has_its_own =
+            |endpoint: &Endpoint| config.originals().contains_key(&format!("listener.name.{}.{rest}", endpoint.listener.to_lowercase()));
+        let is_of_other_node = match SecurityProtocol::from_name(&listener.to_uppercase()) {
+            Some(_) => readers.iter().all(|endpoint| SecurityProtocol::from_name(&endpoint.listener).is_some() || has_its_own(endpoint)),
+            None => config.protocols.contains_key(&listener.to_uppercase()),
+        };
+        let is_of_other_node = is_of_other_node && listener == listener.to_lowercase() && is_known(name);
+        return Some(Stray { problem, may_be_meant: !readers.is_empty() && !is_of_other_node });
+    }
+    let base = variables::without_prefixes(name);
+    let protocol = config.security_protocol(listener);
+    let is_read = guard.is_some_and(|guard| reads(protocol, guard));
+    if !is_known(base) {
+        // Without a guard in it, the name is listed with the other unknown ones.
+        let problem = format!("a listener has no setting '{rest}'; the name of a SASL mechanism is in lower case, as in scram-sha-256");
+        return (is_known(name) || guard.is_some()).then_some(Stray { problem, may_be_meant: is_read });
+    }
+    if !base.starts_with("ssl.") && !base.starts_with("sasl.") && !PER_LISTENER.contains(&base) {
+        return Some(Stray { problem: format!("{base} counts only for the whole node, without a prefix"), may_be_meant: is_read });
+    }
+    (!reads(protocol, base)).then(|| Stray { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })
+}
+
+/// Kerberos's rules are a guard only where a listener has no other mechanism. Files that name
+/// GSSAPI beside another one start with a warning, whatever their Kerberos settings are.
+fn is_needed(config: &BrokerConfig, guard: &str) -> bool {
+    let has_only_gssapi = |endpoint: &Endpoint| {
+        let settings = config.settings().of_listener(&endpoint.listener);
+        endpoint.security_protocol.uses_sasl() && settings.list("sasl.enabled.mechanisms").iter().all(|name| *name == "GSSAPI")
+    };
+    guard != KERBEROS_RULES || config.listeners.iter().any(has_only_gssapi)
+}
+
+/// Returns whether a listener with this protocol reads a config.
+fn reads(protocol: SecurityProtocol, config: &str) -> bool {
+    if config.starts_with("ssl.") {
+        matches!(protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
+    } else if config.starts_with("sasl.") || config == "connections.max.reauth.ms" {
+        matches!(protocol, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+    } else {
+        true
+    }
+}

@@ -1,0 +1,172 @@
+//! Resolves `${provider:…}` in the configs that are set while a node runs. As in Kafka, these configs
+//! may name their own providers. Source: `DynamicBrokerConfig.resolveVariableConfigs`.
+//!
+//! Invariant: the right to change configs is not a right to read the node's files or variables. No
+//! error repeats what a provider has found, and DescribeConfigs never shows free text from one.
+//!
+//! Differs: the node's own providers count too, and their limits hold for the providers of a request.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use ottla_log::internal::unapplied::PROVIDERS;
+use ottla_log::metadata::config::{ConfigError, ConfigType};
+use ottla_wire::common::config_providers;
+use ottla_wire::internal::Collect;
+
+use super::{BrokerConfig, definition, is_secret};
+
+type Properties = BTreeMap<String, String>;
+/// The settings of each provider, such as `class`, by its name.
+type Providers = BTreeMap<String, Properties>;
+
+const ALLOWED_VARIABLES: &str = "param.allowlist.pattern";
+const ALLOWED_PATHS: &str = "param.allowed.paths";
+
+/// Returns the configs with their references resolved, and without those that name providers.
+pub(super) fn resolved(configs: &Properties, node: &BrokerConfig) -> Result<Properties, ConfigError> {
+    let values = configs.iter().filter(|(name, _)| !name.starts_with(PROVIDERS));
+    values.map(|(name, text)| Ok((name.clone(), resolve(name, text, configs, node)?))).try_collect_map()
+}
+
+/// Returns the value of one of `configs`.
+pub(super) fn resolve(name: &str, text: &str, configs: &Properties, node: &BrokerConfig) -> Result<String, ConfigError> {
+    let mut providers = providers_of(&node.originals);
+    providers.extend(providers_of(configs));
+    if !has_reference(name, text, &providers) {
+        return Ok(text.to_owned());
+    }
+    let value = look_up(name, text, &providers)?.ok_or_else(|| refusal(name, "has a reference that its provider cannot resolve"))?;
+    if is_secret(name) || name.ends_with(".pem") || may_be_shown(name, &value) {
+        return Ok(value);
+    }
+    Err(refusal(name, "needs a valid value: only a secret, a number, one of a few fixed words or a file's path can come from a provider"))
+}
+
+/// Checks the references that a request adds to the `stored` configs. Stored ones stay in effect,
+/// because without them a retention time or a password would fall back to another.
+pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &BrokerConfig) -> Result<(), ConfigError> {
+    let (own, named) = (providers_of(&node.originals), providers_of(configs));
+    if named != providers_of(stored) {
+        look_up("", "", &named)?;
+    }
+    let mut confined = own.clone();
+    confined.extend(named.into_iter().map(|(name, provider)| (name, within_limits(provider, &own))));
+    for (name, text) in configs.iter().filter(|(name, text)| stored.get(*name) != Some(*text) && has_reference(name, text, &confined)) {
+        check_number(name, text, node)?;
+        if look_up(name, text, &confined)?.is_none() {
+            return Err(refusal(name, "has a reference that its provider cannot resolve within the limits in the node's properties"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a number comes only from a place that the operator has chosen, since it may be a PIN.
+pub fn check_number(name: &str, text: &str, node: &BrokerConfig) -> Result<(), ConfigError> {
+    use ConfigType::{Double, Int, Long, Short};
+    if !has_reference(name, text, &Providers::new())
+        || !definition(name).is_some_and(|it| matches!(it.config_type, Double | Int | Long | Short))
+    {
+        return Ok(());
+    }
+    let mut limited = providers_of(&node.originals);
+    limited.retain(|_, provider| limit(provider).is_some());
+    match look_up(name, text, &limited)? {
+        Some(_) => Ok(()),
+        None => {
+            Err(refusal(name, "needs a valid value from a provider in the node's properties that has allowed.paths or allowlist.pattern"))
+        }
+    }
+}
+
+/// Returns the references behind which certificates may be renewed, once `layers` have overridden
+/// the node's properties.
+pub(super) fn renewable(layers: &[&Properties], node: &BrokerConfig) -> Properties {
+    let (mut all, mut providers) = (node.references.clone(), providers_of(&node.references));
+    for (at, layer) in layers.iter().enumerate() {
+        let named = providers_of(layer);
+        for (key, text) in layer.iter().filter(|(key, _)| !key.starts_with(PROVIDERS) && key.contains("ssl.")) {
+            let mut text = text.clone();
+            for (name, provider) in &named {
+                // The node and each layer may use one name for different providers.
+                let (start, alias) = (format!("${{{name}:"), format!("dynamic{at}-{name}"));
+                if text.contains(&start) {
+                    text = text.replace(&start, &format!("${{{alias}:"));
+                    providers.insert(alias, provider.clone());
+                }
+            }
+            all.insert(key.clone(), text);
+        }
+    }
+    all.extend(as_properties(&providers));
+    config_providers::renewable(&all)
+}
+
+fn refusal(name: &str, problem: &str) -> ConfigError {
+    ConfigError::Config(format!("{name} {problem}"))
+}
+
+/// A `${…}` inside a password is a reference only if it names one of the `providers`.
+fn has_reference(name: &str, text: &str, providers: &Providers) -> bool {
+    let names_provider = || providers.keys().any(|provider| text.contains(&format!("${{{provider}:")));
+    !name.starts_with(PROVIDERS) && text.contains("${") && (names_provider() || matches!(look_up(name, text, &Providers::new()), Ok(None)))
+}
+
+/// Returns `None` if a reference stays unresolved.
+fn look_up(name: &str, text: &str, providers: &Providers) -> Result<Option<String>, ConfigError> {
+    let mut values = as_properties(providers);
+    values.insert(name.to_owned(), text.to_owned());
+    let unresolved = config_providers::resolve(&mut values).map_err(|error| ConfigError::Config(error.to_string()))?;
+    Ok(values.remove(name).filter(|_| unresolved.is_empty()))
+}
+
+/// Returns whether `value` is valid for a config that does not take just any text.
+fn may_be_shown(name: &str, value: &str) -> bool {
+    if name.ends_with(".location") {
+        Path::new(value.trim()).exists()
+    } else if name.ends_with("store.type") {
+        ["JKS", "PKCS12", "PEM"].iter().any(|known| known.eq_ignore_ascii_case(value.trim()))
+    } else {
+        definition(name).is_some_and(|definition| definition.parse("anything").is_err() && definition.parse(value).is_ok())
+    }
+}
+
+/// Returns the providers that `configs` name and give a class.
+fn providers_of(configs: &Properties) -> Providers {
+    let settings = |name: &str| -> Properties {
+        let prefix = format!("{PROVIDERS}.{name}.");
+        configs.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix.as_str())?.to_owned(), value.clone()))).collect_map()
+    };
+    let names = configs.get(PROVIDERS).into_iter().flat_map(|names| names.split(',')).map(str::trim);
+    names.map(|name| (name.to_owned(), settings(name))).filter(|(_, provider)| provider.contains_key("class")).collect_map()
+}
+
+fn as_properties(providers: &Providers) -> Properties {
+    let mut properties = Properties::from([(PROVIDERS.to_owned(), providers.keys().cloned().collect::<Vec<_>>().join(","))]);
+    for (name, provider) in providers {
+        properties.extend(provider.iter().map(|(key, value)| (format!("{PROVIDERS}.{name}.{key}"), value.clone())));
+    }
+    properties
+}
+
+fn limit_key(provider: &Properties) -> &'static str {
+    if provider.get("class").is_some_and(|class| class.trim().ends_with("EnvVarConfigProvider")) {
+        ALLOWED_VARIABLES
+    } else {
+        ALLOWED_PATHS
+    }
+}
+
+fn limit(provider: &Properties) -> Option<&str> {
+    provider.get(limit_key(provider)).map(|limit| limit.trim()).filter(|limit| !["", ".*"].contains(limit))
+}
+
+/// Limits `provider` to what the node's `own` providers of its kind reach, if all of those have limits.
+fn within_limits(mut provider: Properties, own: &Providers) -> Properties {
+    let key = limit_key(&provider);
+    let limits: Option<Vec<&str>> = own.values().filter(|own| limit_key(own) == key).map(limit).collect();
+    if let Some(limits) = limits.filter(|limits| !limits.is_empty()) {
+        provider.insert(key.to_owned(), limits.join(if key == ALLOWED_PATHS { "," } else { "|" }));
+    }
+    provider
+}

@@ -1,0 +1,77 @@
+//! Checks the values that the definitions of configs let pass: texts with a structure of their own,
+//! and numbers behind the prefix of a listener. The code that uses them has no way to refuse one.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, ToSocketAddrs};
+
+use ottla_log::metadata::config::{self, ConfigError, ConfigType};
+
+use super::{BrokerConfig, definition};
+
+const OVERRIDES: &str = "max.connections.per.ip.overrides";
+
+/// Lists of pairs, each with the character between a key and its value.
+const MAPS: [(&str, char); 3] = [("controller.quorum.voters", '@'), ("listener.security.protocol.map", ':'), (OVERRIDES, ':')];
+
+/// Checks properties or dynamic configs, without asking the network.
+pub(super) fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+    for (name, text) in configs.iter().filter(|(name, text)| config::broker().get(name).is_none() && !text.trim().is_empty()) {
+        let Some(definition) = definition(name) else { continue };
+        if matches!(
+            definition.config_type,
+            ConfigType::Boolean | ConfigType::Short | ConfigType::Int | ConfigType::Long | ConfigType::Double
+        ) {
+            definition.parse(text).map_err(|error| match definition.name == name {
+                true => error,
+                false => ConfigError::Config(error.to_string().replacen(definition.name, name, 1)),
+            })?;
+        }
+    }
+    configs.get(OVERRIDES).map_or(Ok(()), |text| pairs(text).try_for_each(|pair| host_and_limit(pair).map(drop)))
+}
+
+/// Checks the properties of a node.
+pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError> {
+    check(config.originals())?;
+    for (name, separator) in MAPS {
+        let mut seen = BTreeMap::new();
+        for pair in config.originals().get(name).into_iter().flat_map(|text| pairs(text)) {
+            let Some((key, value)) = pair.rsplit_once(separator) else { continue };
+            let [key, value] = [key, value].map(|text| text.trim().to_uppercase());
+            if seen.insert(key.clone(), value.clone()).is_some_and(|earlier| earlier != value) {
+                return Err(ConfigError::Config(format!("{name} has two different entries for {key}; keep one")));
+            }
+        }
+    }
+    connection_overrides(config).into_iter().try_for_each(|limit| limit.map(drop))
+}
+
+/// Returns each entry of `max.connections.per.ip.overrides` as an address with its limit. Only a
+/// host name needs a request to the network.
+pub fn connection_overrides(config: &BrokerConfig) -> Vec<Result<(IpAddr, usize), ConfigError>> {
+    let entry = |pair: &str| {
+        let (host, limit) = host_and_limit(pair)?;
+        let address: Option<IpAddr> = host.parse().ok().or_else(|| Some((host, 0).to_socket_addrs().ok()?.next()?.ip()));
+        let unknown = || ConfigError::Config(format!("{OVERRIDES}: the host {host} cannot be resolved; write its address"));
+        Ok((address.ok_or_else(unknown)?.to_canonical(), limit))
+    };
+    pairs(config.value(OVERRIDES).as_str().unwrap_or_default()).map(entry).collect()
+}
+
+fn pairs(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|pair| !pair.is_empty())
+}
+
+/// Parses `host:count`. The host may be an IPv6 address, which itself contains colons.
+fn host_and_limit(pair: &str) -> Result<(&str, usize), ConfigError> {
+    let is_name = |host: &str| {
+        host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+            && host.bytes().any(|byte| byte.is_ascii_alphabetic())
+    };
+    let parsed = pair.rsplit_once(':').and_then(|(host, limit)| {
+        let host = host.trim().trim_start_matches('[').trim_end_matches(']');
+        let without_zone = host.split('%').next().unwrap_or(host);
+        (without_zone.parse::<IpAddr>().is_ok() || is_name(host)).then_some((host, limit.trim().parse().ok()?))
+    });
+    parsed.ok_or_else(|| ConfigError::Config(format!("{OVERRIDES}: '{pair}' is not HOST:COUNT, as in 127.0.0.1:100,app.example.org:20")))
+}

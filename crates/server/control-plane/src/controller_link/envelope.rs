@@ -1,0 +1,128 @@
+//! The Envelope in which a broker passes a client's request on to the active controller, together
+//! with the client's name and address. Sources: `ForwardingManager`, `EnvelopeUtils`,
+//! `DefaultKafkaPrincipalBuilder`.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_server_common::request_context::{Peer, Principal, RequestContext};
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::codec::{EncodeError, Message, Reader, Request, Writer};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::{Frame, decode_response_header, encode_request};
+use ottla_wire::protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};
+
+/// The version of the principal's serialized form.
+const PRINCIPAL_VERSION: i16 = 0;
+
+/// The APIs that an Envelope may carry. Source: `ApiKeys.forwardable`.
+const FORWARDABLE: &[Api] = &[
+    Api::AddRaftVoter,
+    Api::AllocateProducerIds,
+    Api::AlterClientQuotas,
+    Api::AlterConfigs,
+    Api::AlterPartitionReassignments,
+    Api::AlterUserScramCredentials,
+    Api::CreateAcls,
+    Api::CreateDelegationToken,
+    Api::CreatePartitions,
+    Api::CreateTopics,
+    Api::DeleteAcls,
+    Api::DeleteTopics,
+    Api::DescribeQuorum,
+    Api::ElectLeaders,
+    Api::ExpireDelegationToken,
+    Api::IncrementalAlterConfigs,
+    Api::ListPartitionReassignments,
+    Api::RemoveRaftVoter,
+    Api::RenewDelegationToken,
+    Api::UnregisterBroker,
+    Api::UnregisterController,
+    Api::UpdateFeatures,
+];
+
+/// Returns whether brokers pass requests of this API on to the controller.
+pub fn is_forwardable(key: Api) -> bool {
+    FORWARDABLE.contains(&key)
+}
+
+/// Puts `request` of the client of `ctx` into an Envelope.
+pub(crate) fn seal<Q: Request>(ctx: &RequestContext, request: &Q, version: i16) -> Result<EnvelopeRequest, EncodeError> {
+    seal_frame(ctx, encode_request(ctx.correlation_id, ctx.client_id.as_deref(), request, version)?)
+}
+
+fn seal_frame(ctx: &RequestContext, frame: Frame) -> Result<EnvelopeRequest, EncodeError> {
+    let address = match ctx.client_address.ip().to_canonical() {
+        IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
+        IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
+    };
+    Ok(EnvelopeRequest {
+        // Without the length of the frame.
+        request_data: frame.to_bytes().slice(4..),
+        request_principal: Some(serialize(&ctx.principal, ctx.token_authenticated)?),
+        client_host_address: address,
+        ..Default::default()
+    })
+}
+
+/// Returns the controller's response to a request that was sealed in `version`.
+pub(crate) fn open_response<Q: Request>(response: EnvelopeResponse, version: i16) -> Result<Q::Response, ErrorCode> {
+    let mut reader = open_body(response, Q::API, version)?;
+    Q::Response::decode(&mut reader, version).map_err(|_| ErrorCode::UnknownServerError)
+}
+
+/// Returns a reader at the body of the controller's response.
+fn open_body(response: EnvelopeResponse, api: Api, version: i16) -> Result<Reader, ErrorCode> {
+    match ErrorCode::from_code(response.error_code) {
+        ErrorCode::None => {}
+        code @ (ErrorCode::NotController | ErrorCode::UnsupportedVersion) => return Err(code),
+        // Something is wrong between the two nodes, which the client's protocol has no word for.
+        _ => return Err(ErrorCode::UnknownServerError),
+    }
+    let mut reader = Reader::new(response.response_data.unwrap_or_default());
+    decode_response_header(&mut reader, api.key(), version).map_err(|_| ErrorCode::UnknownServerError)?;
+    Ok(reader)
+}
+
+/// Returns the client whose request is in an Envelope that came with `ctx`.
+pub fn client(ctx: &RequestContext, request: &EnvelopeRequest) -> Result<Peer, ErrorCode> {
+    let principal = request.request_principal.clone().and_then(deserialize).ok_or(ErrorCode::PrincipalDeserializationFailure)?;
+    let address = request.client_host_address.as_ref();
+    let ip = <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+    let ip = ip.map_err(|_| ErrorCode::InvalidRequest)?;
+    // An unknown key cannot be parsed, which is another error than a known one that may not travel.
+    let key = request.request_data.first_chunk::<2>().map(|key| i16::from_be_bytes(*key)).and_then(Api::from_code);
+    if !is_forwardable(key.ok_or(ErrorCode::UnsupportedVersion)?) {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    Ok(Peer {
+        address: SocketAddr::new(ip, 0),
+        listener_name: Arc::clone(&ctx.listener_name),
+        listener_kind: ctx.listener_kind,
+        served_apis: ctx.served_apis,
+        principal: Arc::new(Principal { principal_type: principal.type_, name: principal.name }),
+        security_protocol: ctx.security_protocol,
+        token_authenticated: principal.token_authenticated,
+        connection: Arc::default(),
+    })
+}
+
+fn serialize(principal: &Principal, token_authenticated: bool) -> Result<Bytes, EncodeError> {
+    let data = DefaultPrincipalData {
+        type_: principal.principal_type.clone(),
+        name: principal.name.clone(),
+        token_authenticated,
+        ..Default::default()
+    };
+    let mut writer = Writer::new();
+    writer.i16(PRINCIPAL_VERSION);
+    data.encode(&mut writer, PRINCIPAL_VERSION)?;
+    Ok(writer.into_bytes())
+}
+
+fn deserialize(bytes: Bytes) -> Option<DefaultPrincipalData> {
+    let mut reader = Reader::new(bytes);
+    let version = reader.i16().ok()?;
+    DefaultPrincipalData::decode(&mut reader, version).ok()
+}

@@ -1,0 +1,96 @@
+//! Over which connections brokers send their heartbeats to this controller.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use ottla_server_common::request_context::ConnectionFacts;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::Notify;
+
+/// The connection of each broker, by the broker's id.
+#[derive(Debug, Default)]
+pub struct HeartbeatConnections {
+    /// `None` if the connection has ended.
+    known: Mutex<BTreeMap<i32, Option<Weak<ConnectionFacts>>>>,
+    /// The brokers whose id another process has claimed since their last heartbeat, each with the
+    /// quorum's epoch and the monotonic time of the first claim in it.
+    claimed: Mutex<BTreeMap<i32, (i32, u64)>>,
+    /// Notified when one of the connections has ended.
+    ended: Notify,
+}
+
+impl HeartbeatConnections {
+    /// Notes that a heartbeat of this broker has come over `connection`.
+    pub fn heard(&self, broker_id: i32, connection: &Arc<ConnectionFacts>) {
+        self.known.lock().insert(broker_id, Some(Arc::downgrade(connection)));
+        self.claimed.lock().remove(&broker_id);
+    }
+
+    /// Notes that another process claims this broker's id in the quorum's `epoch`. Returns for how
+    /// long that has been so without a heartbeat of the broker.
+    pub fn claimed_for_ms(&self, broker_id: i32, epoch: i32, now_ms: u64) -> u64 {
+        let mut claimed = self.claimed.lock();
+        let first = claimed.entry(broker_id).or_insert((epoch, now_ms));
+        if first.0 != epoch {
+            *first = (epoch, now_ms);
+        }
+        now_ms.saturating_sub(first.1)
+    }
+
+    /// Notes that `connection` has ended, whatever it was used for.
+    pub fn closed(&self, connection: &Arc<ConnectionFacts>) {
+        for known in self.known.lock().values_mut() {
+            if known.take_if(|known| known.as_ptr() == Arc::as_ptr(connection)).is_some() {
+                self.ended.notify_one();
+            }
+        }
+    }
+
+    /// Returns whether the connection for this broker's heartbeats is open.
+    pub fn has(&self, broker_id: i32) -> bool {
+        matches!(self.known.lock().get(&broker_id), Some(Some(_)))
+    }
+
+    /// Returns whether this broker had a connection for its heartbeats, and has none now.
+    pub fn is_lost(&self, broker_id: i32) -> bool {
+        matches!(self.known.lock().get(&broker_id), Some(None))
+    }
+
+    /// Forgets the connections that have ended. After a change of the leader they prove nothing.
+    pub fn forget_lost(&self) {
+        self.known.lock().retain(|_, known| known.is_some());
+    }
+
+    /// Waits until a connection ends. One that ended since the last call counts.
+    pub async fn ended(&self) {
+        self.ended.notified().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_broker_is_connected_until_its_last_connection_ends() {
+        let connections = HeartbeatConnections::default();
+        let (old, new, other) = (Arc::default(), Arc::default(), Arc::default());
+        connections.heard(1, &old);
+        connections.heard(1, &new);
+        connections.closed(&old);
+        connections.closed(&other);
+        assert!(connections.has(1) && !connections.has(2));
+        connections.closed(&new);
+        assert!(!connections.has(1) && connections.is_lost(1) && !connections.is_lost(2));
+        connections.ended().await;
+    }
+
+    #[test]
+    fn a_heartbeat_or_another_controller_voids_a_claim() {
+        let connections = HeartbeatConnections::default();
+        assert_eq!([100, 400].map(|now_ms| connections.claimed_for_ms(1, 5, now_ms)), [0, 300]);
+        assert_eq!([500, 600].map(|now_ms| connections.claimed_for_ms(1, 6, now_ms)), [0, 100]);
+        connections.heard(1, &Arc::default());
+        assert_eq!(connections.claimed_for_ms(1, 6, 700), 0);
+    }
+}

@@ -1,0 +1,271 @@
+//! The life of a broker in its cluster: it registers with the active controller, reads the
+//! metadata, is unfenced, and sends heartbeats until the node stops. Source: Kafka's
+//! `BrokerLifecycleManager`.
+//!
+//! In a cluster of one node the quorum registers the broker when it starts, so that a start takes
+//! one commit. The lifecycle then begins with the heartbeats.
+//!
+//! Differs: Kafka sends a heartbeat every `broker.heartbeat.interval.ms`. This broker also sends one
+//! as soon as it has read something that the controller waits for: its own registration, or the
+//! shutdown of another broker, which may stop once all others know the new leaders.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_controller::operation::EndedBroker;
+use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_server_common::tasks::boxed;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::BrokerHeartbeatRequest;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
+use tracing::{info, warn};
+
+use super::news::{News, Place};
+use crate::config::BrokerConfig;
+use crate::quorum::{BrokerOptions, ControllerHandle, QuorumLeader};
+
+/// How long to wait before the next attempt to register.
+const REGISTRATION_PAUSE: Duration = Duration::from_millis(500);
+/// How often a fenced broker asks to be unfenced.
+const FENCED_INTERVAL: Duration = Duration::from_millis(100);
+/// A heartbeat gets a new connection after one heartbeat interval without a response, but not before
+/// this time, because the response waits for a commit.
+const SHORTEST_RESPONSE_LIMIT: Duration = Duration::from_secs(1);
+
+/// Why the controller answers a registration with BROKER_ID_NOT_REGISTERED.
+pub const NOT_RESTORED: &str = "its cluster comes from a restore, and its directories do not, so it joins only when restored brokers \
+                                       lead all its partitions; start those, or empty its directories and run 'ottla restore' with the \
+                                       cluster's id";
+
+/// Returns the log directories that take no new replicas (`cordoned.log.dirs`).
+pub type CordonedDirectories = Box<dyn Fn() -> Vec<Uuid> + Send + Sync>;
+
+/// The settings of a broker's lifecycle.
+pub struct LifecycleOptions {
+    pub(crate) registration: BrokerOptions,
+    /// `broker.heartbeat.interval.ms`.
+    pub(crate) heartbeat_interval: Duration,
+    /// How long one heartbeat may take: half of `broker.session.timeout.ms`.
+    pub(crate) heartbeat_timeout: Duration,
+    /// `initial.broker.registration.timeout.ms`.
+    pub(crate) registration_timeout: Duration,
+    pub(crate) cordoned: CordonedDirectories,
+}
+
+impl LifecycleOptions {
+    pub fn new(config: &BrokerConfig, registration: BrokerOptions, cordoned: CordonedDirectories) -> LifecycleOptions {
+        let millis = |name: &str| Duration::from_millis(u64::try_from(config.long(name)).unwrap_or(0));
+        LifecycleOptions {
+            registration,
+            heartbeat_interval: millis("broker.heartbeat.interval.ms"),
+            heartbeat_timeout: millis("broker.session.timeout.ms") / 2,
+            registration_timeout: millis("initial.broker.registration.timeout.ms"),
+            cordoned,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Starting,
+    Running,
+    /// No controller has registered the broker in time, or another process has taken its place.
+    NotRegistered(ErrorCode),
+}
+
+/// A broker that registers itself and sends heartbeats. It stops when this is dropped.
+pub struct Lifecycle {
+    controller: ControllerHandle,
+    metadata: Arc<MetadataCache>,
+    state: watch::Receiver<State>,
+    heartbeats: JoinHandle<()>,
+}
+
+impl Drop for Lifecycle {
+    fn drop(&mut self) {
+        self.heartbeats.abort();
+    }
+}
+
+impl Lifecycle {
+    pub fn start(controller: &ControllerHandle, metadata: Arc<MetadataCache>, options: LifecycleOptions) -> Lifecycle {
+        let response_limit = options.heartbeat_interval.max(SHORTEST_RESPONSE_LIMIT).min(options.heartbeat_timeout);
+        let controller = controller.within(options.heartbeat_timeout, response_limit);
+        let is_unfenced = metadata.image().cluster.is_active(controller.node_id()) && controller.broker_epoch() >= 0;
+        let (sender, state) = watch::channel(if is_unfenced { State::Running } else { State::Starting });
+        let task = Task { controller: controller.clone(), metadata: Arc::clone(&metadata), options, state: sender, is_unanswered: false };
+        Lifecycle { controller, metadata, state, heartbeats: tokio::spawn(boxed(task.run())) }
+    }
+
+    /// Waits until the controller has unfenced the broker and this node knows it. From then on the
+    /// broker can lead partitions, and it should accept connections.
+    pub async fn unfenced(&self) -> Result<(), ErrorCode> {
+        let mut state = self.state.clone();
+        // An error means that the task has ended, which it only does in the other state.
+        let reached = state.wait_for(|state| *state != State::Starting).await.map_or(State::Starting, |state| *state);
+        match reached {
+            State::Running => {
+                let id = self.controller.node_id();
+                self.metadata.wait_for(|image| image.cluster.is_active(id)).await;
+                Ok(())
+            }
+            State::NotRegistered(code) => Err(code),
+            State::Starting => Err(ErrorCode::BrokerNotAvailable),
+        }
+    }
+
+    /// Hands over the partitions that this broker leads, and fences it. Gives up after `limit`, or
+    /// if no controller can be reached.
+    pub async fn controlled_shutdown(&self, limit: Duration) {
+        self.heartbeats.abort();
+        if self.controller.broker_epoch() < 0 {
+            return;
+        }
+        let granted = async {
+            tokio::select! {
+                granted = self.controller.controlled_shutdown() => granted,
+                // A whole cluster is being stopped, and nobody is left to take over.
+                () = self.controller.majority_ended() => Err(ErrorCode::BrokerNotAvailable),
+            }
+        };
+        let granted = timeout(limit, granted).await.unwrap_or(Err(ErrorCode::RequestTimedOut));
+        if let Err(code) = granted {
+            info!("stopping although the controller has not agreed: {}", code.name());
+        }
+    }
+}
+
+struct Task {
+    controller: ControllerHandle,
+    metadata: Arc<MetadataCache>,
+    options: LifecycleOptions,
+    state: watch::Sender<State>,
+    /// Whether the last heartbeat got no response.
+    is_unanswered: bool,
+}
+
+impl Task {
+    async fn run(mut self) {
+        let started = Instant::now();
+        let (mut images, mut leader) = (self.metadata.subscribe(), self.controller.leader());
+        let mut refusal = None;
+        loop {
+            let image = Arc::clone(&images.borrow_and_update());
+            let news = self.news(&image, &leader.borrow_and_update());
+            let pause = if self.controller.broker_epoch() >= 0 && !news.wants_registration() {
+                // The news is in this image, so the controller must hear of an offset that contains it.
+                self.send_heartbeat(&news, image.provenance.offset).await
+            } else {
+                match self.register().await {
+                    Ok(()) if news.lacks_directories => self.options.heartbeat_interval,
+                    Ok(()) => continue,
+                    // A broker that was registered before goes on trying. Otherwise its heartbeats
+                    // would end.
+                    Err(code) if self.controller.broker_epoch() < 0 && started.elapsed() >= self.options.registration_timeout => {
+                        self.state.send_replace(State::NotRegistered(code));
+                        return;
+                    }
+                    Err(code) => {
+                        if refusal.replace(code) != Some(code) {
+                            self.explain(code);
+                        }
+                        REGISTRATION_PAUSE
+                    }
+                }
+            };
+            let changed = async {
+                while self.news(&images.borrow_and_update(), &leader.borrow_and_update()) == news {
+                    tokio::select! {
+                        Ok(()) = images.changed() => {}
+                        Ok(()) = leader.changed() => {}
+                        else => std::future::pending().await,
+                    }
+                }
+            };
+            let _ = timeout(pause, changed).await;
+        }
+    }
+
+    fn news(&self, image: &MetadataImage, leader: &QuorumLeader) -> News {
+        let place = Place { listeners: &self.options.registration.listeners, directories: &self.options.registration.directories };
+        News::new((self.controller.node_id(), self.controller.broker_epoch()), place, image, leader, || (self.options.cordoned)())
+    }
+
+    async fn register(&self) -> Result<(), ErrorCode> {
+        let id = self.controller.node_id();
+        let response = self.controller.register_broker(self.options.registration.registration_request(id)).await;
+        let code = match ErrorCode::from_code(response.error_code) {
+            // The active controller is in this process, so the process that had the session is
+            // gone.
+            ErrorCode::DuplicateBrokerRegistration
+                if self.controller.end_session(EndedBroker { broker_id: id, broker_epoch: None }).await == ErrorCode::None =>
+            {
+                return Ok(());
+            }
+            code => code,
+        };
+        match code {
+            ErrorCode::None => {
+                info!(epoch = response.broker_epoch, "registered as broker {id}");
+                self.controller.set_broker_epoch(response.broker_epoch);
+                Ok(())
+            }
+            _ => Err(code),
+        }
+    }
+
+    /// Returns whether another process has registered with this id since this one did.
+    fn is_replaced(&self) -> bool {
+        let image = self.metadata.image();
+        image.cluster.broker(self.controller.node_id()).is_some_and(|registered| registered.epoch > self.controller.broker_epoch())
+    }
+
+    /// Logs why the broker is not registered yet.
+    fn explain(&self, code: ErrorCode) {
+        let id = self.controller.node_id();
+        match code {
+            ErrorCode::DuplicateBrokerRegistration => {
+                info!("waiting until the controller no longer expects the last process of broker {id}, or another broker has this id");
+            }
+            ErrorCode::RequestTimedOut => warn!("broker {id} is not registered yet, because no active controller can be reached"),
+            ErrorCode::BrokerIdNotRegistered => warn!("broker {id} waits: {NOT_RESTORED}"),
+            _ => warn!("the controller refuses to register broker {id}: {}", code.name()),
+        }
+    }
+
+    /// Sends a heartbeat, and returns how long to wait before the next one.
+    async fn send_heartbeat(&mut self, news: &News, current_metadata_offset: i64) -> Duration {
+        let cordoned_log_dirs = news.cordoned.clone();
+        let request = BrokerHeartbeatRequest { current_metadata_offset, cordoned_log_dirs, ..self.controller.heartbeat_request() };
+        let response = self.controller.heartbeat(request).await;
+        let code = ErrorCode::from_code(response.error_code);
+        let is_unanswered = code == ErrorCode::RequestTimedOut;
+        match (std::mem::replace(&mut self.is_unanswered, is_unanswered), is_unanswered) {
+            (false, true) => warn!("no controller answers the heartbeats of this broker, which may be fenced; check the controllers"),
+            (true, false) => info!("the controller answers the heartbeats of this broker again"),
+            _ => {}
+        }
+        match code {
+            ErrorCode::None if response.is_fenced => FENCED_INTERVAL,
+            ErrorCode::None => {
+                self.state.send_if_modified(|state| std::mem::replace(state, State::Running) != State::Running);
+                self.options.heartbeat_interval
+            }
+            // No controller could be reached for a while. The session may run out soon.
+            ErrorCode::RequestTimedOut => FENCED_INTERVAL,
+            // Two processes can register one after the other, because a session begins with a heartbeat.
+            ErrorCode::StaleBrokerEpoch if *self.state.borrow() == State::Starting && self.is_replaced() => {
+                self.state.send_replace(State::NotRegistered(ErrorCode::DuplicateBrokerRegistration));
+                self.options.heartbeat_interval
+            }
+            code => {
+                warn!("the controller did not accept a heartbeat: {}", code.name());
+                self.options.heartbeat_interval
+            }
+        }
+    }
+}

@@ -1,0 +1,325 @@
+//! Requests to the active controller when that is another node. Sources: `ForwardingManager`,
+//! `NodeToControllerRequestThread`.
+//!
+//! A request is sent again after NOT_CONTROLLER, after a lost connection, and when another node has
+//! become the leader, until its time is up. So a change may be made twice, as in Kafka: a client
+//! can be told that the topic exists which its own request has created.
+//!
+//! Invariant: a connection closes when a response is overdue, even if nobody waits for it any more.
+//! All later requests would queue behind it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::conn::{Connection, ConnectionOptions, RequestError};
+use ottla_client::nodes::{NodeConnections, NodeError, Purpose};
+use ottla_client::troubles::Troubles;
+use ottla_controller::refusal::Refuse;
+use ottla_server_common::request_context::{ListenerKind, RequestContext};
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::codec::{Message, Request, VersionRange};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::envelope;
+use super::patience::Patience;
+
+/// How long a request without a time limit of its own is tried. Source: `BrokerServer`.
+const TIME_LIMIT: Duration = Duration::from_secs(60);
+/// How long to wait for news of the leader before the next attempt.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// How long it may take to connect to a controller.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// A longer response closes the connection.
+const MAX_RESPONSE_BYTES: usize = 100 << 20;
+/// A connection without a response for this long is closed (`controller.socket.timeout.ms`).
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a leader may still respond after another one has been elected.
+const OLD_LEADER_PATIENCE: Duration = Duration::from_millis(500);
+/// How long a response is held back at most until this node knows of the change.
+const PUBLICATION_LIMIT: Duration = Duration::from_secs(5);
+
+/// The leader of the metadata quorum, which is the active controller, as this node knows it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuorumLeader {
+    /// -1 when none is known.
+    pub id: i32,
+    pub epoch: i32,
+    /// The host and port of its first controller listener; `None` while no leader is known, or when
+    /// it is this node.
+    pub address: Option<(String, u16)>,
+}
+
+/// Why the active controller has not answered.
+#[derive(Debug)]
+enum Unanswered {
+    /// Another attempt may succeed.
+    Lost(String),
+    Refused(ErrorCode),
+}
+
+impl From<NodeError> for Unanswered {
+    fn from(error: NodeError) -> Unanswered {
+        match error {
+            NodeError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }) => {
+                Unanswered::Refused(ErrorCode::UnsupportedVersion)
+            }
+            NodeError::Request(RequestError::Decode { .. } | RequestError::Guarded { .. }) => {
+                Unanswered::Refused(ErrorCode::UnknownServerError)
+            }
+            error => Unanswered::Lost(error.to_string()),
+        }
+    }
+}
+
+fn log_lost(api: Api, leader: i32, reason: &str) {
+    tracing::debug!(api = api.name(), leader, reason, "the controller did not answer, trying again");
+}
+
+/// Returns the settings of this node's connections to controllers.
+pub fn connection_options(node_id: i32) -> ConnectionOptions {
+    ConnectionOptions {
+        client_id: format!("broker-{node_id}"),
+        setup_timeout: SETUP_TIMEOUT,
+        request_timeout: SOCKET_TIMEOUT,
+        send_buffer: None,
+        receive_buffer: None,
+        max_response_bytes: MAX_RESPONSE_BYTES,
+    }
+}
+
+/// The way to the active controller; cheap to clone.
+#[derive(Clone)]
+pub(crate) struct ControllerLink {
+    pub(crate) node_id: i32,
+    pub(crate) leader: watch::Receiver<QuorumLeader>,
+    pub(crate) connections: Arc<NodeConnections>,
+    /// The last connection to an active controller in another process.
+    last_connection: Arc<Mutex<Option<Connection>>>,
+    /// A quorum epoch, and the troubles with its leader.
+    troubles: Arc<Mutex<(i32, Troubles)>>,
+    patience: Arc<Patience>,
+    /// The offset of the last record that this node has published.
+    pub(crate) published_offset: watch::Receiver<i64>,
+    /// How long a request without a time limit of its own is tried.
+    pub time_limit: Duration,
+    /// How long the controller may take to respond before the request goes over a new connection.
+    pub(crate) response_limit: Duration,
+    /// The request of a client that is passed on; `None` for requests of the node itself.
+    pub(crate) client: Option<Arc<RequestContext>>,
+}
+
+/// The search for the active controller for one request.
+pub(crate) struct Search {
+    leader: watch::Receiver<QuorumLeader>,
+    deadline: Instant,
+}
+
+impl Search {
+    /// Waits for news of the leader, or for a moment. Returns false when the time is up or the
+    /// quorum's thread has ended.
+    pub(crate) async fn wait(&mut self) -> bool {
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        !left.is_zero() && !matches!(timeout(RETRY_PAUSE.min(left), self.leader.changed()).await, Ok(Err(_)))
+    }
+}
+
+impl ControllerLink {
+    pub(crate) fn new(
+        node_id: i32,
+        leader: watch::Receiver<QuorumLeader>,
+        connections: Arc<NodeConnections>,
+        published_offset: watch::Receiver<i64>,
+    ) -> ControllerLink {
+        ControllerLink {
+            node_id,
+            leader,
+            connections,
+            last_connection: Arc::default(),
+            troubles: Arc::default(),
+            patience: Arc::default(),
+            published_offset,
+            time_limit: TIME_LIMIT,
+            response_limit: SOCKET_TIMEOUT,
+            client: None,
+        }
+    }
+
+    /// Returns whether another controller may be asked. A request that came on a controller's
+    /// listener is not passed on: its sender looks for the active controller itself.
+    pub(crate) fn may_forward(&self) -> bool {
+        self.client.as_ref().is_none_or(|client| client.listener_kind == ListenerKind::Broker)
+    }
+
+    pub(crate) fn search(&self, time_limit: Option<Duration>) -> Search {
+        Search { leader: self.leader.clone(), deadline: Instant::now() + time_limit.unwrap_or(self.time_limit) }
+    }
+
+    /// Waits for work that another task has asked of the controller, as long as a client's request
+    /// may; see [`Patience`].
+    pub(crate) async fn wait_briefly(&self, done: impl Future<Output = ()>) {
+        let is_away = || {
+            let leader = self.leader.borrow().id;
+            leader < 0 || (leader != self.node_id && self.patience.is_unreachable())
+        };
+        self.patience.wait(is_away, done).await;
+    }
+
+    /// Returns the active controller's response, or `None` if this node is the active controller.
+    pub(crate) async fn forward<Q: Refuse>(&self, request: &Q, search: &mut Search) -> Option<Q::Response> {
+        loop {
+            let leader = search.leader.borrow_and_update().clone();
+            if leader.id == self.node_id {
+                return None;
+            }
+            if !self.may_forward() {
+                return Some(request.refuse(ErrorCode::NotController));
+            }
+            if let Some((host, port)) = &leader.address {
+                let answered = self.ask((host, *port), request, &leader, search.deadline).await;
+                self.note(&leader, (host, *port), answered.as_ref().err());
+                self.patience.set_unreachable(matches!(answered, Err(Unanswered::Lost(_))));
+                match answered {
+                    Ok(response) => return Some(response),
+                    Err(Unanswered::Refused(code)) => return Some(request.refuse(code)),
+                    Err(Unanswered::Lost(reason)) => log_lost(Q::API, leader.id, &reason),
+                }
+            }
+            if !search.wait().await {
+                return Some(request.refuse(ErrorCode::RequestTimedOut));
+            }
+        }
+    }
+
+    /// Has the log say why the active controller is of no use if that lasts, and when it is over.
+    fn note(&self, asked: &QuorumLeader, address: (&str, u16), failure: Option<&Unanswered>) {
+        // A client chooses its own time limit, and learns of the failure. A controller that has been
+        // replaced does not matter any more.
+        if self.client.is_some() || *self.leader.borrow() != *asked {
+            return;
+        }
+        let mut known = self.troubles.lock();
+        if known.0 != asked.epoch {
+            *known = (asked.epoch, Troubles::default());
+        }
+        let cause = match failure {
+            None => return known.1.succeeded(address),
+            Some(Unanswered::Lost(reason)) => reason.as_str(),
+            Some(Unanswered::Refused(code)) => code.name(),
+        };
+        known.1.failed(address, format!("this node cannot work with the active controller, node {}: {cause}", asked.id));
+    }
+
+    /// Makes one attempt.
+    async fn ask<Q: Request>(
+        &self,
+        address: (&str, u16),
+        request: &Q,
+        asked: &QuorumLeader,
+        deadline: Instant,
+    ) -> Result<Q::Response, Unanswered> {
+        // A caller that gives up leaves the connection open until the response is overdue, because
+        // others wait for responses on it.
+        let response = tokio::select! {
+            biased;
+            response = self.exchange(address, request) => response?,
+            reason = self.give_up(asked, deadline) => return Err(reason),
+        };
+        let mut is_active = true;
+        response.each_error_code(&mut |code| is_active &= code != ErrorCode::NotController.code());
+        if is_active { Ok(response) } else { Err(Unanswered::Lost("it is not the active controller".to_owned())) }
+    }
+
+    /// Waits until the time of a request is up or another node than `asked` leads, and returns which.
+    async fn give_up(&self, asked: &QuorumLeader, deadline: Instant) -> Unanswered {
+        let mut leader = self.leader.clone();
+        let replaced = async {
+            if leader.wait_for(|now| now != asked).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+            sleep(OLD_LEADER_PATIENCE).await;
+        };
+        tokio::select! {
+            biased;
+            () = sleep_until(deadline) => Unanswered::Refused(ErrorCode::RequestTimedOut),
+            () = replaced => Unanswered::Lost("another node leads now".to_owned()),
+        }
+    }
+
+    /// Returns the connection for a request. One that waits for long must not hold up heartbeats, nor
+    /// what this broker needs for its work.
+    fn purpose(&self, api: Api) -> Purpose {
+        match api {
+            Api::BrokerRegistration | Api::BrokerHeartbeat => Purpose::Heartbeats,
+            _ if self.client.is_none() => Purpose::Coordination(api.key()),
+            _ => Purpose::Changes,
+        }
+    }
+
+    async fn connect(&self, api: Api, (host, port): (&str, u16)) -> Result<Connection, Unanswered> {
+        let connection = self.connections.connection(self.purpose(api), host, port).await.map_err(NodeError::from)?;
+        *self.last_connection.lock() = Some(connection.clone());
+        Ok(connection)
+    }
+
+    async fn exchange<Q: Request>(&self, address: (&str, u16), request: &Q) -> Result<Q::Response, Unanswered> {
+        let connection = self.connect(Q::API, address).await?;
+        let Some(client) = &self.client else {
+            return Ok(connection.send_within(request, self.response_limit).await.map_err(NodeError::from)?);
+        };
+        // What the client sent goes on as it came. A request that the broker made out of another
+        // one has the highest common version.
+        let version = match client.api == Q::API {
+            true => client.api_version,
+            false => connection.version_of::<Q>().map_err(NodeError::from)?,
+        };
+        let sealed = envelope::seal(client, request, version).map_err(|_| Unanswered::Refused(ErrorCode::UnknownServerError))?;
+        let response = connection.send_within(&sealed, self.response_limit).await.map_err(NodeError::from)?;
+        envelope::open_response::<Q>(response, version).map_err(|code| match code {
+            ErrorCode::NotController => Unanswered::Lost("it is not the active controller".to_owned()),
+            code => Unanswered::Refused(code),
+        })
+    }
+
+    /// Returns the versions of an API that the active controller serves, or `None` if requests do not
+    /// go to another node.
+    pub(crate) fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
+        let connection = self.last_connection.lock();
+        let connection = connection.as_ref().filter(|_| self.leader.borrow().id != self.node_id)?;
+        Some(connection.served().range_of(key).unwrap_or(VersionRange::new(0, -1)))
+    }
+
+    /// Waits until this node has published all that the active controller has committed by now, so
+    /// that a client which was told of a change finds it here.
+    pub(crate) async fn catch_up(&self) {
+        if timeout(PUBLICATION_LIMIT, self.read_committed()).await.is_err() {
+            tracing::warn!("this node is behind the active controller; a client may not find yet what it has changed");
+        }
+    }
+
+    /// Asks the active controller what it has committed, and waits until this node has published that.
+    pub(crate) async fn read_committed(&self) -> ErrorCode {
+        let leader = self.leader.borrow().clone();
+        let Some((host, port)) = &leader.address else { return ErrorCode::NotController };
+        let partition = describe_quorum_request::PartitionData { partition_index: 0, ..Default::default() };
+        let topic = describe_quorum_request::TopicData {
+            topic_name: CLUSTER_METADATA.to_owned(),
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
+        let Ok(response) = self.connections.call(Purpose::Changes, (host, *port), &request, self.response_limit).await else {
+            return ErrorCode::NetworkException;
+        };
+        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+        let Some(partition) = partition else { return ErrorCode::from_code(response.error_code) };
+        let mut published = self.published_offset.clone();
+        let is_published =
+            partition.high_watermark >= 0 && published.wait_for(|&offset| offset + 1 >= partition.high_watermark).await.is_ok();
+        if is_published { ErrorCode::from_code(partition.error_code) } else { ErrorCode::NotController }
+    }
+}

@@ -1,0 +1,83 @@
+//! A controller for tests. It listens on loopback and answers with a function.
+
+use bytes::Bytes;
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::codec::{Reader, Request};
+use ottla_wire::protocol::frame::{decode_request_header, encode_response};
+use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
+use ottla_wire::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use super::link::QuorumLeader;
+
+/// One request. If nothing answers it, the connection ends.
+pub(crate) struct Asked {
+    header: RequestHeader,
+    body: Reader,
+    response: Option<Bytes>,
+    /// Set this to leave the connection open and never answer on it again.
+    pub(crate) stalls: bool,
+}
+
+impl Asked {
+    /// Answers the request if it is of this type.
+    pub(crate) fn on<Q: Request>(&mut self, answer: impl FnOnce(Q) -> Q::Response) {
+        let RequestHeader { request_api_key, request_api_version: version, correlation_id, .. } = self.header;
+        if request_api_key == Q::API.code() {
+            let request = Q::decode(&mut self.body.clone(), version).expect("a request");
+            let frame = encode_response(correlation_id, Q::KEY, &answer(request), version).expect("encodes");
+            self.response = Some(frame.to_bytes());
+        }
+    }
+}
+
+pub(crate) struct Mock {
+    /// The mock as the leader of the quorum.
+    pub(crate) leader: QuorumLeader,
+    _accepting: JoinSet<()>,
+}
+
+impl Mock {
+    pub(crate) async fn start(id: i32, answer: impl Fn(&mut Asked) + Clone + Send + Sync + 'static) -> Mock {
+        let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+        let port = listener.local_addr().expect("bound").port();
+        let mut accepting = JoinSet::new();
+        accepting.spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((stream, _)) = listener.accept().await {
+                let answer = answer.clone();
+                connections.spawn(async move { drop(serve(stream, answer).await) });
+            }
+        });
+        Mock { leader: QuorumLeader { id, epoch: id, address: Some(("127.0.0.1".to_owned(), port)) }, _accepting: accepting }
+    }
+}
+
+async fn serve(mut stream: TcpStream, answer: impl Fn(&mut Asked)) -> std::io::Result<()> {
+    loop {
+        let size = usize::try_from(stream.read_i32().await?).expect("a size");
+        let mut frame = vec![0; size];
+        stream.read_exact(&mut frame).await?;
+        let mut body = Reader::new(Bytes::from(frame));
+        let header = decode_request_header(&mut body).expect("a header");
+        let mut asked = Asked { header, body, response: None, stalls: false };
+        asked.on(|_: ApiVersionsRequest| ApiVersionsResponse { api_keys: served(), ..Default::default() });
+        answer(&mut asked);
+        if asked.stalls {
+            return tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop);
+        }
+        let Some(response) = asked.response else { return Ok(()) };
+        stream.write_all(&response).await?;
+    }
+}
+
+fn served() -> Vec<ApiVersion> {
+    let controllers = Api::all().filter(|key| key.on_controller_listener());
+    let version = |key: Api| {
+        let versions = key.versions();
+        ApiVersion { api_key: key.code(), min_version: versions.min, max_version: versions.max, ..Default::default() }
+    };
+    controllers.map(version).collect()
+}

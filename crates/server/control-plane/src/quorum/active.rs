@@ -1,0 +1,389 @@
+//! The controller while this node leads the quorum: it decides about operations and writes the
+//! resulting records, and their answers wait here until the records are committed.
+//!
+//! Invariant: it starts from the committed image and ends with the leadership, so that records
+//! which were never committed leave no trace. Source: Kafka's `QuorumController`.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ottla_controller::decision::Decision;
+use ottla_controller::operation::{Operation, OperationResponse, PeriodicTask};
+use ottla_controller::topic_policy::TopicPolicy;
+use ottla_controller::{Controller, ControllerOptions, ControllerResult, unlimited};
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::schema::ConfigSchema;
+use ottla_log::raft::control::data_batch;
+use ottla_log::raft::log::{RaftLog, RaftLogError};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ControllerRegistrationRequest, NoOpRecord};
+
+use super::QuorumError;
+use super::feed::{ReplayedBatch, WaitingResponse};
+use super::handle::SubmittedOperation;
+use super::metadata_log::MetadataLog;
+
+/// The largest batch that one operation may write. Raft's batches have the same limit.
+const MAX_BATCH_BYTES: usize = 8 << 20;
+/// The most records in one batch of an operation that may write several.
+const MAX_DIVIDED_RECORDS: usize = 20_000;
+/// The same for configs, whose values can have 96 KiB each.
+const MAX_DIVIDED_CONFIGS: usize = 80;
+/// How long a periodic task waits after its records found no space on the disk.
+const RETRY_MS: u64 = 1000;
+
+/// How often the controller does what no client asks for.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Intervals {
+    /// `leader.imbalance.check.interval.seconds`, or `None` if `auto.leader.rebalance.enable` is
+    /// off.
+    pub(super) balance_ms: Option<u64>,
+    /// `unclean.leader.election.interval.ms`.
+    pub(super) unclean_election_ms: u64,
+    /// `metadata.max.idle.interval.ms`; 0 for never.
+    pub(super) max_idle_ms: u64,
+}
+
+/// What a new controller starts with, besides the image.
+pub(super) struct ControllerParameters {
+    pub(super) cluster_id: String,
+    pub(super) schema: Arc<dyn ConfigSchema>,
+    /// `broker.session.timeout.ms`.
+    pub(super) session_timeout_ms: u64,
+    pub(super) intervals: Intervals,
+    /// Whether the file system of the metadata log ignores case.
+    pub(super) ignores_case: bool,
+    pub(super) topic_policy: Arc<TopicPolicy>,
+    /// The first records of a new cluster.
+    pub(super) bootstrap: Vec<VersionedRecord>,
+    pub(super) registration: ControllerRegistrationRequest,
+}
+
+/// The leadership for which a controller starts.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Leadership {
+    pub(super) epoch: i32,
+    pub(super) kraft_version: i16,
+}
+
+impl ControllerParameters {
+    /// Starts the controller of this leader's epoch from the committed image, and completes what the
+    /// previous controller did not finish. `in_transaction` says that a metadata transaction is open,
+    /// none of whose records are in the image.
+    pub(super) fn start(
+        &self,
+        leadership: Leadership,
+        image: Arc<MetadataImage>,
+        in_transaction: bool,
+        random: Random,
+        clock: Arc<dyn Clock>,
+        log: &mut MetadataLog,
+    ) -> Result<ActiveController, QuorumError> {
+        let mut controller = Controller::new(ControllerOptions {
+            node_id: self.registration.controller_id,
+            cluster_id: self.cluster_id.clone(),
+            schema: Arc::clone(&self.schema),
+            random,
+            session_timeout_ms: self.session_timeout_ms,
+        });
+        controller.set_time(clock.monotonic_ms());
+        controller.set_kraft_version(leadership.kraft_version);
+        controller.set_ignores_case(self.ignores_case);
+        controller.set_topic_policy(Arc::clone(&self.topic_policy));
+        controller.load_snapshot(image, log.end_offset());
+        if in_transaction {
+            controller.resume_transaction();
+        }
+        let activation = controller.activation_records(&self.bootstrap);
+        let decision = Decision::of_activation(&controller, &activation);
+        let mut active = ActiveController::new(controller, clock, leadership.epoch, self.intervals);
+        active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
+        active.append(activation, usize::MAX, log)?;
+        let reconciled = active.controller.reconcile_backups();
+        let decision = Decision::of_restored_configs(&active.controller, &reconciled);
+        active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
+        active.append_divided(reconciled, MAX_DIVIDED_CONFIGS, usize::MAX, log)?;
+        // An old metadata.version does not know registrations of controllers and refuses this one.
+        // The cluster works without it.
+        active.execute(&self.registration.clone().into(), &mut unlimited, usize::MAX, log)?;
+        let elections = active.controller.missed_elections();
+        let decision = Decision::of_missed_elections(&active.controller, &elections);
+        active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
+        active.append_divided(elections, MAX_DIVIDED_RECORDS, usize::MAX, log)?;
+        Ok(active)
+    }
+}
+
+/// What this node does as the controller.
+pub(super) enum Controlling {
+    /// Nothing, because it does not lead.
+    No,
+    /// It was elected. Its controller starts once all records before its epoch are committed and
+    /// loaded into an image.
+    Elected {
+        epoch: i32,
+        epoch_start_offset: i64,
+        is_image_awaited: bool,
+    },
+    Active(Box<ActiveController>),
+}
+
+/// What can be published after a commit.
+#[derive(Default)]
+pub(super) struct Taken {
+    pub(super) batches: Vec<ReplayedBatch>,
+    pub(super) responses: Vec<WaitingResponse>,
+    /// The epoch of this node's controller if it waits for the image from now on.
+    pub(super) awaited_in: Option<i32>,
+}
+
+impl Controlling {
+    /// Takes what waits for the records below `high_watermark`.
+    pub(super) fn take_committed(&mut self, high_watermark: i64) -> Taken {
+        match self {
+            Controlling::Active(active) => active.take_committed(high_watermark),
+            Controlling::Elected { epoch, epoch_start_offset, is_image_awaited }
+                if !*is_image_awaited && high_watermark > *epoch_start_offset =>
+            {
+                *is_image_awaited = true;
+                Taken { awaited_in: Some(*epoch), ..Taken::default() }
+            }
+            _ => Taken::default(),
+        }
+    }
+}
+
+/// The active controller.
+pub(super) struct ActiveController {
+    pub(super) controller: Controller,
+    clock: Arc<dyn Clock>,
+    epoch: i32,
+    /// Batches that are in the log but not committed yet.
+    uncommitted: VecDeque<ReplayedBatch>,
+    /// Answers that depend on records which are not committed yet, each with the end of those
+    /// records.
+    responses: VecDeque<(i64, WaitingResponse)>,
+    /// The lines for the node's log that wait for their batches, each with its batch's offset.
+    decisions: VecDeque<(i64, Decision)>,
+    intervals: Intervals,
+    next_fencing_ms: u64,
+    /// Never reached if leaders are not balanced automatically.
+    next_balance_ms: u64,
+    next_unclean_election_ms: u64,
+    last_append_ms: u64,
+}
+
+impl ActiveController {
+    /// Returns the controller of this leader's epoch.
+    fn new(controller: Controller, clock: Arc<dyn Clock>, epoch: i32, intervals: Intervals) -> ActiveController {
+        let now = clock.monotonic_ms();
+        ActiveController {
+            controller,
+            clock,
+            epoch,
+            uncommitted: VecDeque::new(),
+            responses: VecDeque::new(),
+            decisions: VecDeque::new(),
+            intervals,
+            next_fencing_ms: now,
+            next_balance_ms: now.saturating_add(intervals.balance_ms.unwrap_or(u64::MAX)),
+            next_unclean_election_ms: now.saturating_add(intervals.unclean_election_ms),
+            last_append_ms: now,
+        }
+    }
+
+    /// Executes an operation that was submitted. A refusal is sent at once, any other answer after
+    /// everything before it is committed.
+    pub(super) fn serve(&mut self, submitted: SubmittedOperation, log: &mut MetadataLog) -> Result<(), QuorumError> {
+        let SubmittedOperation { operation, quota, deadline_ms, awaits_publication, reply } = submitted;
+        let refusal = if deadline_ms.is_some_and(|deadline_ms| self.clock.monotonic_ms() >= deadline_ms) {
+            ErrorCode::RequestTimedOut
+        } else {
+            let executed = match quota {
+                Some(mut quota) => self.execute(&operation, &mut *quota, MAX_BATCH_BYTES, log),
+                None => self.execute(&operation, &mut unlimited, MAX_BATCH_BYTES, log),
+            };
+            match executed {
+                // Even an answer without records may depend on records that are not committed yet.
+                Ok(response) => {
+                    self.responses.push_back((log.end_offset(), WaitingResponse { response, awaits_publication, reply }));
+                    return Ok(());
+                }
+                Err(QuorumError::Log(RaftLogError::Full(_))) => ErrorCode::KafkaStorageError,
+                Err(QuorumError::BatchTooLarge { .. }) => ErrorCode::PolicyViolation,
+                Err(QuorumError::Unwritable(error)) => {
+                    tracing::error!(%error, operation = operation.name(), "the operation returned a record that cannot be encoded");
+                    ErrorCode::UnknownServerError
+                }
+                Err(error) => return Err(error),
+            }
+        };
+        tracing::debug!(operation = operation.name(), error = refusal.name(), "refused");
+        // The receiver no longer exists if the client has disconnected.
+        let _ = reply.send(Err(refusal));
+        Ok(())
+    }
+
+    /// Lets the controller decide about `operation`, and appends the resulting records in one batch
+    /// of at most `max_batch_bytes`, or in several if the operation [`is_divisible`].
+    ///
+    /// If the error concerns the records themselves or the space for them, their batch has changed
+    /// nothing. Any other error is fatal.
+    pub(super) fn execute(
+        &mut self,
+        operation: &Operation,
+        quota: &mut dyn FnMut(usize) -> bool,
+        max_batch_bytes: usize,
+        log: &mut MetadataLog,
+    ) -> Result<OperationResponse, QuorumError> {
+        self.controller.set_time(self.clock.monotonic_ms());
+        let ControllerResult { records, response } = self.controller.execute(operation, quota);
+        if !records.is_empty() {
+            tracing::debug!(operation = operation.name(), records = records.len(), offset = log.end_offset(), "appending");
+        }
+        let decision = Decision::of(&self.controller, operation, &records).map(|decision| (log.end_offset(), decision));
+        let together = if is_divisible(operation) { MAX_DIVIDED_RECORDS } else { usize::MAX };
+        self.append_divided(records, together, max_batch_bytes, log)?;
+        self.decisions.extend(decision);
+        Ok(response)
+    }
+
+    /// Appends records in batches of at most `together`.
+    fn append_divided(
+        &mut self,
+        records: Vec<VersionedRecord>,
+        together: usize,
+        max_batch_bytes: usize,
+        log: &mut MetadataLog,
+    ) -> Result<(), QuorumError> {
+        let mut records = records.into_iter();
+        while !records.as_slice().is_empty() {
+            self.append(records.by_ref().take(together).collect(), max_batch_bytes, log)?;
+        }
+        Ok(())
+    }
+
+    /// Appends records as one batch, and replays them in the controller.
+    pub(super) fn append(
+        &mut self,
+        records: Vec<VersionedRecord>,
+        max_batch_bytes: usize,
+        log: &mut MetadataLog,
+    ) -> Result<(), QuorumError> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        let (base_offset, epoch, timestamp_ms) = (log.end_offset(), self.epoch, self.clock.now_ms());
+        let values: Result<Vec<_>, _> = records.iter().map(VersionedRecord::to_value).collect();
+        let batch = data_batch(base_offset, epoch, timestamp_ms, values.map_err(QuorumError::Unwritable)?)?;
+        if batch.len() > max_batch_bytes {
+            return Err(QuorumError::BatchTooLarge { size_bytes: batch.len() });
+        }
+        log.append_as_leader(&batch, epoch)?;
+        let records: Vec<MetadataRecord> = records.into_iter().map(|record| record.record).collect();
+        let replayed = self.controller.replay(base_offset, &records);
+        replayed.map_err(|source| QuorumError::Replay { offset: base_offset, source })?;
+        self.last_append_ms = self.clock.monotonic_ms();
+        self.uncommitted.push_back(ReplayedBatch { base_offset, epoch, timestamp_ms, size_bytes: batch.len() as u64, records });
+        Ok(())
+    }
+
+    /// Returns when [`ActiveController::tick`] is due, in monotonic milliseconds. `has_followers`
+    /// says whether other nodes copy the log.
+    pub(super) fn next_deadline_ms(&self, has_followers: bool) -> u64 {
+        let fencing = self.controller.next_session_expiry_ms().map_or(u64::MAX, |expiry_ms| expiry_ms.max(self.next_fencing_ms));
+        fencing.min(self.next_balance_ms).min(self.next_unclean_election_ms).min(self.next_no_op_ms(has_followers))
+    }
+
+    fn next_no_op_ms(&self, has_followers: bool) -> u64 {
+        match self.intervals.max_idle_ms {
+            interval_ms @ 1.. if has_followers => self.last_append_ms.saturating_add(interval_ms),
+            _ => u64::MAX,
+        }
+    }
+
+    /// Runs the periodic tasks that are due.
+    pub(super) fn tick(&mut self, has_followers: bool, log: &mut MetadataLog) -> Result<(), QuorumError> {
+        let now = self.clock.monotonic_ms();
+        self.controller.set_time(now);
+        if now >= self.next_fencing_ms && self.controller.next_session_expiry_ms().is_some_and(|expiry_ms| now >= expiry_ms) {
+            let has_more = self.run_periodic(PeriodicTask::FenceStaleBroker, log)?;
+            self.next_fencing_ms = now + if has_more { 0 } else { RETRY_MS };
+        }
+        if let Some(interval_ms) = self.intervals.balance_ms
+            && now >= self.next_balance_ms
+        {
+            let has_more = self.run_periodic(PeriodicTask::BalanceLeaders, log)?;
+            self.next_balance_ms = now.saturating_add(if has_more { 0 } else { interval_ms });
+        }
+        if now >= self.next_unclean_election_ms {
+            let has_more = self.run_periodic(PeriodicTask::ElectUncleanLeaders, log)?;
+            self.next_unclean_election_ms = now.saturating_add(if has_more { 0 } else { self.intervals.unclean_election_ms });
+        }
+        if now >= self.next_no_op_ms(has_followers) {
+            // The others can tell by it that they still follow the log (KIP-835).
+            self.last_append_ms = now;
+            unless_full(self.append(vec![VersionedRecord::new(NoOpRecord::default(), 0)], usize::MAX, log))?;
+        }
+        Ok(())
+    }
+
+    /// Runs one pass of a periodic task. Returns whether the next pass should follow at once.
+    fn run_periodic(&mut self, task: PeriodicTask, log: &mut MetadataLog) -> Result<bool, QuorumError> {
+        match self.execute(&Operation::Periodic(task), &mut unlimited, usize::MAX, log) {
+            Ok(response) => Ok(response == OperationResponse::Periodic(true)),
+            // The disk had no space for the records. The task tries again after its interval.
+            Err(QuorumError::Log(RaftLogError::Full(_))) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the batches that are committed by now, and the answers that depend on nothing else.
+    /// Logs the decisions in those batches.
+    fn take_committed(&mut self, high_watermark: i64) -> Taken {
+        let decisions = self.decisions.iter().take_while(|(offset, _)| *offset < high_watermark).count();
+        self.decisions.drain(..decisions).for_each(|(offset, decision)| decision.log(offset));
+        let batches = self.uncommitted.iter().take_while(|batch| batch.base_offset < high_watermark).count();
+        let responses = self.responses.iter().take_while(|(end_offset, _)| *end_offset <= high_watermark).count();
+        let batches = self.uncommitted.drain(..batches).collect();
+        let responses = self.responses.drain(..responses).map(|(_, response)| response).collect();
+        Taken { batches, responses, awaited_in: None }
+    }
+
+    /// Ends the controller: the operations that still wait get this error.
+    pub(super) fn end(self, error: ErrorCode) {
+        if let Some(&(offset, _)) = self.decisions.front() {
+            let decisions = self.decisions.len();
+            tracing::info!(decisions, offset, "this controller ends before its last decisions are committed; the next one may keep them");
+        }
+        for (_, WaitingResponse { reply, .. }) in self.responses {
+            let _ = reply.send(Err(error));
+        }
+    }
+}
+
+/// Returns whether an operation writes a record for each partition of a broker. These may be too
+/// many for one batch, and each is valid without the others. Source: Kafka's
+/// `ControllerResult.isAtomic`.
+fn is_divisible(operation: &Operation) -> bool {
+    matches!(
+        operation,
+        Operation::AssignReplicasToDirs(_)
+            | Operation::BrokerHeartbeat(_)
+            | Operation::BrokerRegistration(_)
+            | Operation::EndSession(_)
+            | Operation::UnregisterBroker(_)
+            | Operation::Periodic(PeriodicTask::FenceStaleBroker)
+    )
+}
+
+/// Ignores the one append error that a node survives: the disk had no space for the log.
+fn unless_full(appended: Result<(), QuorumError>) -> Result<(), QuorumError> {
+    match appended {
+        Err(QuorumError::Log(RaftLogError::Full(_))) => Ok(()),
+        appended => appended,
+    }
+}

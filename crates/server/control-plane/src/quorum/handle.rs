@@ -1,0 +1,504 @@
+//! The handle through which the rest of the node asks the controller for changes.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicI16, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::{oneshot, watch};
+
+use super::description::QuorumDescription;
+use super::measures::{Measuring, QuorumMeasures};
+use super::messages::RaftMessage;
+use super::snapshot_files::SnapshotFiles;
+use crate::controller_link::link::ControllerLink;
+pub use crate::controller_link::link::QuorumLeader;
+#[cfg(test)]
+use crate::controller_link::link::connection_options;
+use ottla_server_common::request_context::RequestContext;
+
+use crate::controller_link::news;
+#[cfg(test)]
+use ottla_client::nodes::NodeConnections;
+use ottla_client::nodes::Purpose;
+use ottla_controller::PartitionChangeQuota;
+use ottla_controller::balancer::{BalancerOutcome, BalancerStep};
+use ottla_controller::operation::{AlterClientQuotasOperation, EndedBroker, Operation, OperationResponse};
+use ottla_controller::refusal::Refuse;
+use ottla_controller::tokens::TokenSweep;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::codec::{Message as _, Request, VersionRange};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+
+/// How often a broker that wants to stop asks whether it may.
+const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long the response to a change that came on a controller's listener waits for its publication.
+const PUBLICATION_PATIENCE: Duration = Duration::from_secs(1);
+
+/// An operation that waits for the controller.
+pub(super) struct SubmittedOperation {
+    pub(super) operation: Operation,
+    /// The quota of the client that sent the request, or `None` if it has no quota.
+    pub(super) quota: Option<PartitionChangeQuota>,
+    /// The controller refuses the operation if it cannot begin before this time, in monotonic
+    /// milliseconds.
+    pub(super) deadline_ms: Option<u64>,
+    /// Whether the response waits until the operation's records are also published on this node.
+    pub(super) awaits_publication: bool,
+    /// Receives the response when the operation's records are committed.
+    pub(super) reply: oneshot::Sender<Result<OperationResponse, ErrorCode>>,
+}
+
+/// A message to the quorum's thread.
+pub(super) enum Message {
+    Operation(SubmittedOperation),
+    Describe(oneshot::Sender<QuorumDescription>),
+    Raft(RaftMessage),
+    /// Closes the log and ends the thread.
+    Close(oneshot::Sender<()>),
+}
+
+/// Sends requests to the active controller, in this process or in another. A handle is cheap to
+/// clone. Every method returns when its changes have been committed, which means synced to the disks
+/// of a majority of the voters. Changes that clients ask for are then also published on this node,
+/// so that the next request sees them. If the controller refuses a request, because the node stops
+/// or the request has waited for too long, the method returns an ordinary response with an error
+/// code.
+#[derive(Clone)]
+pub struct ControllerHandle {
+    /// The quorum's thread ends when no handle is left, and its own tasks must not keep it alive.
+    pub(super) sender: Arc<mpsc::Sender<Message>>,
+    pub(super) snapshots: SnapshotFiles,
+    /// The finalized kraft.version, which is in no image.
+    pub(super) kraft_version: Arc<AtomicI16>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) broker_epoch: Arc<AtomicI64>,
+    pub(super) link: ControllerLink,
+    pub(super) failure: watch::Receiver<Option<String>>,
+    pub(super) refused_leaders: Arc<AtomicU64>,
+    pub(super) measuring: Arc<Measuring>,
+}
+
+impl std::fmt::Debug for ControllerHandle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ControllerHandle").finish_non_exhaustive()
+    }
+}
+
+/// The response to a request.
+struct Answer<R> {
+    response: R,
+    /// Whether the active controller is another node.
+    is_remote: bool,
+}
+
+impl ControllerHandle {
+    /// Returns a handle for requests on behalf of the client of `ctx`. If another node is the active
+    /// controller, it is told the client's name and address.
+    #[doc(hidden)]
+    pub fn on_behalf_of(&self, ctx: &RequestContext) -> ControllerHandle {
+        let mut handle = self.clone();
+        handle.link.client = Some(Arc::new(ctx.clone()));
+        handle
+    }
+
+    /// Returns a handle for requests that fail after `time_limit`, and that go over a new connection
+    /// when the controller has not responded within `response_limit`.
+    pub(crate) fn within(&self, time_limit: Duration, response_limit: Duration) -> ControllerHandle {
+        let mut handle = self.clone();
+        (handle.link.time_limit, handle.link.response_limit) = (time_limit, response_limit);
+        handle
+    }
+
+    /// Sends `operation` to the controller in this process and waits for the response. The error is
+    /// NOT_CONTROLLER if that controller is not the active one.
+    async fn submit(&self, operation: Operation, quota: Option<PartitionChangeQuota>) -> Result<OperationResponse, ErrorCode> {
+        let (reply, response) = oneshot::channel();
+        let deadline_ms = operation.timeout_ms().map(|timeout_ms| self.clock.monotonic_ms().saturating_add(timeout_ms));
+        // Publishers wait for the disks of this node's broker. Other nodes must not, nor must the
+        // changes by which the cluster gets around a broker that hangs.
+        let is_urgent = matches!(operation, Operation::AlterPartition(_) | Operation::AllocateProducerIds(_) | Operation::EndSession(_));
+        let awaits_publication = self.link.may_forward() && !is_urgent;
+        let submitted = SubmittedOperation { operation, quota, deadline_ms, awaits_publication, reply };
+        self.sender.send(Message::Operation(submitted)).map_err(|_| ErrorCode::BrokerNotAvailable)?;
+        response.await.unwrap_or(Err(ErrorCode::BrokerNotAvailable))
+    }
+
+    /// Sends `request` to the active controller and waits for the response. The controller in this
+    /// process receives it as `operation(request)`.
+    async fn ask<Q>(&self, request: Q, quota: Option<PartitionChangeQuota>, operation: impl Fn(Q) -> Operation) -> Answer<Q::Response>
+    where
+        Q: Refuse,
+        Q::Response: TryFrom<OperationResponse>,
+    {
+        let quota = quota.map(|quota| Arc::new(Mutex::new(quota)));
+        let first = operation(request.clone());
+        let mut search = self.link.search(first.timeout_ms().map(Duration::from_millis));
+        let mut next = Some(first);
+        loop {
+            if let Some(response) = self.link.forward(&request, &mut search).await {
+                return Answer { response, is_remote: true };
+            }
+            let operation = next.take().unwrap_or_else(|| operation(request.clone()));
+            let response = self.submit(operation, quota.as_ref().map(shared)).await;
+            // This node has become the leader but is not active yet, or it has lost the leadership.
+            let is_inactive = response == Err(ErrorCode::NotController);
+            if !is_inactive || !self.link.may_forward() || !search.wait().await {
+                return Answer { response: response_or_refusal(response, &request), is_remote: false };
+            }
+        }
+    }
+
+    /// Sends a request of the node itself.
+    async fn request<Q>(&self, request: Q) -> Q::Response
+    where
+        Q: Refuse + Into<Operation>,
+        Q::Response: TryFrom<OperationResponse>,
+    {
+        self.ask(request, None, Into::into).await.response
+    }
+
+    /// Sends a request that changes the metadata for a client. When the function returns, the change
+    /// is published on this node, so that the client's next request sees it.
+    #[doc(hidden)]
+    pub async fn change<Q>(&self, request: Q, quota: Option<PartitionChangeQuota>, operation: impl Fn(Q) -> Operation) -> Q::Response
+    where
+        Q: Refuse,
+        Q::Response: TryFrom<OperationResponse>,
+    {
+        let Answer { response, is_remote } = self.ask(request, quota, operation).await;
+        let mut has_succeeded = false;
+        response.each_error_code(&mut |code| has_succeeded |= code == ErrorCode::None.code());
+        match (has_succeeded, is_remote, self.link.may_forward()) {
+            (true, true, true) => self.link.catch_up().await,
+            (true, false, false) => drop(tokio::time::timeout(PUBLICATION_PATIENCE, self.published()).await),
+            _ => {}
+        }
+        response
+    }
+
+    /// Waits until this node has published all that the active controller has committed by now.
+    /// Returns false if that cannot be known.
+    #[doc(hidden)]
+    pub async fn confirm_current(&self) -> bool {
+        let confirmed = async {
+            let leads = self.leader().borrow().id == self.node_id();
+            let answer = if leads { None } else { Some(self.link.read_committed().await) };
+            // A node that may not describe the cluster relies on its last fetch from the quorum.
+            if matches!(answer, None | Some(ErrorCode::ClusterAuthorizationFailed)) {
+                self.published().await;
+                return self.is_caught_up();
+            }
+            answer == Some(ErrorCode::None)
+        };
+        tokio::time::timeout(Duration::from_secs(10), confirmed).await.unwrap_or(false)
+    }
+
+    /// Waits until this node has published all that it knows to be committed.
+    async fn published(&self) {
+        let Some(quorum) = self.describe_quorum().await else { return };
+        let _ = self.link.published_offset.clone().wait_for(|&offset| offset + 1 >= quorum.high_watermark).await;
+    }
+
+    /// Returns the active controller's response to `request`, or `None` if this node is the active
+    /// controller and must answer the request itself.
+    #[doc(hidden)]
+    pub async fn forward<Q: Refuse>(&self, request: &Q) -> Option<Q::Response> {
+        self.link.forward(request, &mut self.link.search(None)).await
+    }
+
+    /// See [`ControllerLink::wait_briefly`].
+    #[doc(hidden)]
+    pub async fn wait_briefly(&self, done: impl Future<Output = ()>) {
+        self.link.wait_briefly(done).await;
+    }
+
+    /// Returns the versions of an API that the active controller serves, or `None` if it is not known
+    /// to be another node.
+    #[doc(hidden)]
+    pub fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
+        self.link.versions_at_controller(key)
+    }
+
+    /// Creates topics. The controller refuses duplicate names and the metadata topic; the caller
+    /// has checked that the client may create the topics. As in Kafka, the response lists
+    /// duplicates and refused topics after the others.
+    pub async fn create_topics(&self, request: CreateTopicsRequest, quota: Option<PartitionChangeQuota>) -> CreateTopicsResponse {
+        self.change(request, quota, Into::into).await
+    }
+
+    /// Deletes topics by name, by ID or by both. The caller has checked `delete.topic.enable`.
+    pub async fn delete_topics(&self, request: DeleteTopicsRequest, quota: Option<PartitionChangeQuota>) -> DeleteTopicsResponse {
+        self.change(request, quota, Into::into).await
+    }
+
+    pub async fn create_partitions(
+        &self,
+        request: CreatePartitionsRequest,
+        quota: Option<PartitionChangeQuota>,
+    ) -> CreatePartitionsResponse {
+        self.change(request, quota, Into::into).await
+    }
+
+    /// Changes configs of topics, brokers, groups and client metrics. The caller handles broker
+    /// loggers.
+    pub async fn alter_configs(&self, request: AlterConfigsRequest) -> AlterConfigsResponse {
+        self.change(request, None, Into::into).await
+    }
+
+    /// Changes configs of topics, brokers, groups and client metrics. The caller handles broker
+    /// loggers.
+    pub async fn incremental_alter_configs(&self, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
+        self.change(request, None, Into::into).await
+    }
+
+    pub async fn create_acls(&self, request: CreateAclsRequest) -> CreateAclsResponse {
+        self.change(request, None, Into::into).await
+    }
+
+    pub async fn delete_acls(&self, request: DeleteAclsRequest) -> DeleteAclsResponse {
+        self.change(request, None, Into::into).await
+    }
+
+    pub async fn elect_leaders(&self, request: ElectLeadersRequest) -> ElectLeadersResponse {
+        self.change(request, None, Into::into).await
+    }
+
+    /// Changes client quotas. For `unresolvable`, see [`AlterClientQuotasOperation`].
+    pub async fn alter_client_quotas(
+        &self,
+        request: AlterClientQuotasRequest,
+        unresolvable: BTreeSet<String>,
+    ) -> AlterClientQuotasResponse {
+        let operation = |request| AlterClientQuotasOperation { request, unresolvable: unresolvable.clone() }.into();
+        self.change(request, None, operation).await
+    }
+
+    pub async fn alter_user_scram_credentials(&self, request: AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse {
+        self.change(request, None, Into::into).await
+    }
+
+    pub async fn alter_partition_reassignments(&self, request: AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse {
+        self.change(request, None, Into::into).await
+    }
+
+    pub async fn update_features(&self, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+        self.change(request, None, Into::into).await
+    }
+
+    pub async fn unregister_broker(&self, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
+        self.change(request, None, Into::into).await
+    }
+
+    /// Returns the next block of producer IDs for the broker that the request names.
+    pub async fn allocate_producer_ids(&self, request: AllocateProducerIdsRequest) -> AllocateProducerIdsResponse {
+        self.request(request).await
+    }
+
+    /// Changes the in-sync replicas of partitions, which their leader asks for.
+    pub async fn alter_partition(&self, request: AlterPartitionRequest) -> AlterPartitionResponse {
+        self.request(request).await
+    }
+
+    pub async fn assign_replicas_to_directories(&self, request: AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse {
+        self.request(request).await
+    }
+
+    /// Reports the directories of this broker's replicas, as `(topic, partition, directory)`.
+    pub async fn assign_directories(&self, replicas: &[(Uuid, i32, Uuid)]) -> AssignReplicasToDirsResponse {
+        let request = news::directories_request((self.link.node_id, self.broker_epoch()), replicas);
+        self.assign_replicas_to_directories(request).await
+    }
+
+    pub async fn register_controller(&self, request: ControllerRegistrationRequest) -> ControllerRegistrationResponse {
+        self.request(request).await
+    }
+
+    pub async fn register_broker(&self, request: BrokerRegistrationRequest) -> BrokerRegistrationResponse {
+        self.request(request).await
+    }
+
+    pub async fn heartbeat(&self, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
+        self.request(request).await
+    }
+
+    /// Tells the controller in this process that the process of a broker has ended.
+    #[doc(hidden)]
+    pub async fn end_session(&self, ended: EndedBroker) -> ErrorCode {
+        let response = self.submit(ended.into(), None).await;
+        response.and_then(|response| response.try_into().map_err(|_| ErrorCode::UnknownServerError)).unwrap_or_else(|code| code)
+    }
+
+    /// Has the controller in this process take a step of the balancer. Another controller has its own
+    /// balancer, so this is never passed on.
+    #[doc(hidden)]
+    pub async fn balance(&self, step: BalancerStep) -> Result<BalancerOutcome, ErrorCode> {
+        self.submit(step.into(), None).await?.try_into().map_err(|_| ErrorCode::UnknownServerError)
+    }
+
+    /// Sends a request that the controller at `address` may hold for long, over a connection of its own.
+    #[doc(hidden)]
+    pub async fn poll<Q: Request>(&self, (host, port): &(String, u16), request: &Q) -> Option<Q::Response> {
+        let purpose = Purpose::Coordination(ApiKey::DescribeLogDirs);
+        self.link.connections.call(purpose, (host, *port), request, self.link.response_limit).await.ok()
+    }
+
+    /// Removes a batch of expired delegation tokens if the controller in this process is the active
+    /// one. Returns their number.
+    #[doc(hidden)]
+    pub async fn sweep_tokens(&self) -> usize {
+        let response = self.submit(TokenSweep { now_ms: self.clock.now_ms() }.into(), None).await;
+        response.map_or(0, |response| response.try_into().unwrap_or(0))
+    }
+
+    pub(crate) fn node_id(&self) -> i32 {
+        self.link.node_id
+    }
+
+    /// Returns the epoch of this node's broker, which is the offset of its registration, or -1 if it
+    /// has not registered yet.
+    pub fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.load(Ordering::SeqCst)
+    }
+
+    /// Stores the epoch with which this node's broker has registered.
+    pub(crate) fn set_broker_epoch(&self, broker_epoch: i64) {
+        self.broker_epoch.store(broker_epoch, Ordering::SeqCst);
+    }
+
+    /// Returns a heartbeat of this node's broker that only reports how far it has read the metadata.
+    pub(crate) fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
+        BrokerHeartbeatRequest {
+            broker_id: self.link.node_id,
+            broker_epoch: self.broker_epoch(),
+            current_metadata_offset: *self.link.published_offset.borrow(),
+            ..Default::default()
+        }
+    }
+
+    /// Reports log directories that can no longer be used. Their replicas stop leading partitions.
+    pub async fn report_offline_directories(&self, directories: Vec<Uuid>) -> BrokerHeartbeatResponse {
+        self.heartbeat(BrokerHeartbeatRequest { offline_log_dirs: directories, ..self.heartbeat_request() }).await
+    }
+
+    /// Hands over the partitions that this broker leads and fences the broker. When the function
+    /// returns, the broker leads nothing and every active broker knows it, so its logs may be closed.
+    pub async fn controlled_shutdown(&self) -> Result<(), ErrorCode> {
+        let mut pause = Duration::ZERO;
+        loop {
+            let request = BrokerHeartbeatRequest { want_shut_down: true, ..self.heartbeat_request() };
+            let response = self.heartbeat(request).await;
+            ErrorCode::from_code(response.error_code).into_result()?;
+            if response.should_shut_down {
+                return Ok(());
+            }
+            // The only broker of a cluster may stop at the second request.
+            tokio::time::sleep(pause).await;
+            pause = SHUTDOWN_POLL_INTERVAL;
+        }
+    }
+
+    /// Returns the leader of the metadata quorum, and whether it has changed since.
+    pub fn leader(&self) -> watch::Receiver<QuorumLeader> {
+        self.link.leader.clone()
+    }
+
+    /// Returns whether the controller has failed and cannot continue.
+    pub fn has_failed(&self) -> bool {
+        self.failure.borrow().is_some()
+    }
+
+    /// Returns how many leaders of the quorum this node has refused because they lack committed
+    /// metadata.
+    #[doc(hidden)]
+    pub fn refused_leaders(&self) -> u64 {
+        self.refused_leaders.load(Ordering::Relaxed)
+    }
+
+    #[doc(hidden)]
+    pub fn measures(&self) -> QuorumMeasures {
+        self.measuring.read()
+    }
+
+    /// Returns whether this node leads a majority, or has all that a leader had committed a moment
+    /// ago.
+    #[doc(hidden)]
+    pub fn is_caught_up(&self) -> bool {
+        self.measuring.is_caught_up(self.clock.monotonic_ms())
+    }
+
+    /// Waits until the controller has failed and cannot continue, and returns the reason: a disk
+    /// error, for example, or a record that it does not understand. The node must then stop. If the
+    /// controller is closed without a failure, this function never returns.
+    pub async fn failed(&self) -> String {
+        let mut failure = self.failure.clone();
+        let reason = failure.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+        match reason {
+            Some(reason) => reason,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Returns the state of the quorum, or `None` if the controller has stopped.
+    pub async fn describe_quorum(&self) -> Option<QuorumDescription> {
+        let (reply, answer) = oneshot::channel();
+        self.sender.send(Message::Describe(reply)).ok()?;
+        answer.await.ok()
+    }
+
+    /// Closes the metadata log. Returns when the controller's thread has released it. Later
+    /// operations are refused.
+    pub async fn close(&self) {
+        let (reply, closed) = oneshot::channel();
+        if self.sender.send(Message::Close(reply)).is_ok() {
+            let _ = closed.await;
+        }
+    }
+}
+
+#[cfg(test)]
+impl ControllerHandle {
+    /// Returns the handle of a node whose active controller is another node.
+    pub(crate) fn with_remote_controller(
+        node_id: i32,
+        leader: watch::Receiver<QuorumLeader>,
+        published_offset: watch::Receiver<i64>,
+    ) -> ControllerHandle {
+        let connections = Arc::new(NodeConnections::new(connection_options(node_id)));
+        ControllerHandle {
+            sender: Arc::new(mpsc::channel().0),
+            snapshots: SnapshotFiles::new(Default::default()),
+            kraft_version: Arc::default(),
+            clock: ottla_wire::common::clock::SystemClock::shared(),
+            broker_epoch: Arc::new(AtomicI64::new(-1)),
+            link: ControllerLink::new(node_id, leader, connections, published_offset),
+            failure: watch::channel(None).1,
+            refused_leaders: Arc::default(),
+            measuring: Arc::default(),
+        }
+    }
+}
+
+/// Returns the same quota for another attempt.
+fn shared(quota: &Arc<Mutex<PartitionChangeQuota>>) -> PartitionChangeQuota {
+    let quota = Arc::clone(quota);
+    Box::new(move |partitions| {
+        let mut quota = quota.lock();
+        (*quota)(partitions)
+    })
+}
+
+/// Returns the response to `request`, or a refusal in the form of its response.
+fn response_or_refusal<Q: Refuse>(response: Result<OperationResponse, ErrorCode>, request: &Q) -> Q::Response
+where
+    Q::Response: TryFrom<OperationResponse>,
+{
+    // The controller answers an operation with the response of the same name, so the conversion
+    // does not fail.
+    let response = response.and_then(|response| response.try_into().map_err(|_| ErrorCode::UnknownServerError));
+    response.unwrap_or_else(|code| request.refuse(code))
+}

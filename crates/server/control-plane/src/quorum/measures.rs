@@ -1,0 +1,117 @@
+//! Measures the quorum for the metrics and the probes, by looking at the engine between its steps.
+//! Readers never wait for the quorum's thread, whose disk may hang. Source: `KafkaRaftMetrics`.
+
+use std::collections::VecDeque;
+use std::sync::MutexGuard;
+use std::time::Instant;
+
+use ottla_log::raft::engine::Engine;
+use ottla_log::raft::state::EpochState;
+use ottla_wire::common::histogram::{Histogram, Observations};
+use ottla_wire::internal::sync::Mutex;
+
+/// What has been measured since the start of the node.
+#[derive(Clone, Debug, Default)]
+pub struct QuorumMeasures {
+    /// The node that this one has voted for in the current epoch.
+    pub vote: Option<i32>,
+    /// The records that this node has appended as the leader.
+    pub appended: i64,
+    /// The records that it has got from a leader, in the log or as a snapshot.
+    pub fetched: i64,
+    /// The times from an append until a majority had it.
+    pub commits: Observations,
+    /// The times from this node's first request for votes until it knew a leader.
+    pub elections: Observations,
+}
+
+/// The quorum's thread writes this, and the rest of the node reads it.
+#[derive(Debug, Default)]
+pub(super) struct Measuring(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    vote: Option<i32>,
+    appended: i64,
+    fetched: i64,
+    commits: Histogram,
+    elections: Histogram,
+    /// The end of the log at the last look.
+    end_offset: Option<i64>,
+    /// Where each append ends that is not committed yet, and when it was made.
+    uncommitted: VecDeque<(i64, Instant)>,
+    election_began: Option<Instant>,
+    /// The high watermark in the leader's last answer.
+    leader_high_watermark: i64,
+    /// Until when this node counts as caught up without further news, in monotonic milliseconds.
+    caught_up_until_ms: u64,
+}
+
+impl Measuring {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock()
+    }
+
+    /// Notes the high watermark with which a leader has answered a fetch.
+    pub(super) fn leader_answered(&self, high_watermark: Option<i64>) {
+        // A new leader has none until a majority follows it.
+        self.state().leader_high_watermark = high_watermark.unwrap_or(i64::MAX);
+    }
+
+    /// Notes what has changed since the last look.
+    pub(super) fn look_at(&self, engine: &Engine) {
+        let mut state = self.state();
+        let (end_offset, high_watermark) = (engine.log_end().end_offset, engine.high_watermark());
+        let grown = state.end_offset.replace(end_offset).map_or(0, |before| (end_offset - before).max(0));
+        if engine.is_leader() {
+            state.appended += grown;
+            if grown > 0 {
+                state.uncommitted.push_back((end_offset, Instant::now()));
+            }
+            while let Some(&(_, at)) = state.uncommitted.front().filter(|&&(end, _)| Some(end) <= high_watermark) {
+                state.commits.observe(at.elapsed());
+                state.uncommitted.pop_front();
+            }
+        } else {
+            state.fetched += grown;
+            state.uncommitted.clear();
+        }
+        state.vote = match engine.state() {
+            EpochState::Unattached { voted, .. } | EpochState::Follower { voted, .. } | EpochState::Prospective { voted, .. } => {
+                voted.map(|key| key.id)
+            }
+            EpochState::Candidate { .. } | EpochState::Leader(_) | EpochState::Resigned { .. } => Some(engine.local().id),
+        };
+        match engine.state() {
+            EpochState::Prospective { .. } | EpochState::Candidate { .. } => {
+                state.election_began.get_or_insert_with(Instant::now);
+            }
+            EpochState::Leader(_) | EpochState::Follower { has_fetched: true, .. } => {
+                if let Some(began) = state.election_began.take() {
+                    state.elections.observe(began.elapsed());
+                }
+            }
+            _ => {}
+        }
+        state.caught_up_until_ms = match engine.state() {
+            // A leader resigns when it no longer hears from a majority.
+            EpochState::Leader(_) if high_watermark.is_some() => u64::MAX,
+            EpochState::Follower { has_fetched: true, fetch_deadline_ms, .. } if end_offset >= state.leader_high_watermark => {
+                *fetch_deadline_ms
+            }
+            _ => 0,
+        };
+    }
+
+    /// Returns whether this node leads a majority, or has all that a leader had committed a moment
+    /// ago.
+    pub(super) fn is_caught_up(&self, monotonic_ms: u64) -> bool {
+        monotonic_ms < self.state().caught_up_until_ms
+    }
+
+    pub(super) fn read(&self) -> QuorumMeasures {
+        let state = self.state();
+        let State { vote, appended, fetched, .. } = *state;
+        QuorumMeasures { vote, appended, fetched, commits: state.commits.read(), elections: state.elections.read() }
+    }
+}

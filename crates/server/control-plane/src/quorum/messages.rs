@@ -1,0 +1,151 @@
+//! What the quorum's thread hears from the other nodes of the quorum, and from the feed.
+
+use std::sync::Arc;
+
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::raft::election::{VoteAnswer, VoteAsked};
+use ottla_log::raft::fetching::{FetchAnswer, FetchAsked};
+use ottla_log::raft::reconfiguration::{VoterChange, VoterChangeRefusal};
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::ReplicaKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::sync::oneshot;
+
+/// The host and port of a controller's listener.
+pub type Address = (String, u16);
+
+/// A message about the metadata log itself, not about what the controller writes there.
+pub(super) enum RaftMessage {
+    Request(PeerRequest),
+    Answer(PeerAnswer),
+    /// The feed has published everything before `epoch`, whose controller starts from this image.
+    ImagePublished {
+        epoch: i32,
+        image: Arc<MetadataImage>,
+        /// Whether a metadata transaction is open, none of whose records are in the image.
+        in_transaction: bool,
+    },
+    SnapshotWritten,
+}
+
+/// Takes the answer to a request of another node.
+pub(super) type Reply<T> = oneshot::Sender<Answered<T>>;
+
+/// An answer to another node. All answers name the leader, so that every node finds it.
+#[derive(Debug)]
+pub struct Answered<T> {
+    pub answer: T,
+    /// The address of the leader that the answer names, if it is known.
+    pub leader_address: Option<Address>,
+}
+
+/// A request of another node.
+pub(super) enum PeerRequest {
+    Vote {
+        asked: VoteAsked,
+        reply: Reply<VoteAnswer>,
+    },
+    Fetch {
+        asked: FetchAsked,
+        /// The high watermark that the other node knows; `i64::MAX` if it does not say.
+        high_watermark: i64,
+        /// How long the request may wait for news.
+        max_wait_ms: u64,
+        reply: Reply<FetchAnswer>,
+    },
+    /// Asks whether a snapshot may be read here.
+    FetchSnapshot {
+        from: ReplicaKey,
+        epoch: i32,
+        reply: Reply<LeaderAnswer>,
+    },
+    LeaderAnnounced {
+        announcement: Announcement,
+        reply: Reply<LeaderAnswer>,
+    },
+    LeaderResigned {
+        announcement: Announcement,
+        successors: Vec<ReplicaKey>,
+        reply: Reply<LeaderAnswer>,
+    },
+    ChangeVoters {
+        change: VoterChange,
+        /// Whether the result is sent when the change is committed, and not as soon as it is in the
+        /// log.
+        waits_for_commit: bool,
+        reply: oneshot::Sender<Result<(), VoterChangeRefusal>>,
+    },
+}
+
+/// What a leader says of itself.
+#[derive(Debug)]
+pub struct Announcement {
+    pub leader_id: i32,
+    pub epoch: i32,
+    pub address: Option<Address>,
+    /// The replica that the leader means to talk to; `None` if the request does not say.
+    pub voter: Option<ReplicaKey>,
+}
+
+/// An answer that contains nothing but an error and the leader.
+#[derive(Debug, Clone, Copy)]
+pub struct LeaderAnswer {
+    pub error: ErrorCode,
+    pub epoch: i32,
+    pub leader_id: Option<i32>,
+}
+
+/// Another node's answer to a request of this one.
+pub(super) struct PeerAnswer {
+    /// The leader that the answer names, and its address.
+    pub(super) leader: Option<(i32, Address)>,
+    pub(super) content: AnswerContent,
+}
+
+pub(super) enum AnswerContent {
+    Vote {
+        from: i32,
+        epoch: i32,
+        pre_vote: bool,
+        answer: VoteAnswer,
+    },
+    /// The answer to the announcement that this node leads.
+    Announcement(LeaderAnswer),
+    /// The answer to this node's resignation; `None` if the node could not be reached.
+    Resignation(Option<LeaderAnswer>),
+    /// The leader of this epoch has taken this voter's UpdateRaftVoter, or will never take one.
+    VoterUpdate {
+        epoch: i32,
+    },
+    /// The answer to the fetch with this number.
+    Fetch {
+        number: u64,
+        asked: FetchAsked,
+        answer: Result<FetchAnswer, NoAnswer>,
+    },
+    /// The answer to the fetch with this number; `None` if the node could not be reached.
+    SnapshotPart {
+        number: u64,
+        part: Option<SnapshotPart>,
+    },
+}
+
+/// Why a node did not answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum NoAnswer {
+    /// No process listens at its address.
+    Refused,
+    Lost,
+}
+
+/// A part of the leader's snapshot.
+#[derive(Debug)]
+pub(super) struct SnapshotPart {
+    pub(super) leader: LeaderAnswer,
+    pub(super) id: SnapshotId,
+    /// The size of the whole snapshot.
+    pub(super) size_bytes: u64,
+    /// Where in the snapshot the part begins.
+    pub(super) position: u64,
+    pub(super) content: bytes::Bytes,
+}

@@ -1,0 +1,551 @@
+//! The node's part in the metadata quorum: the I/O for [`ottla_log::raft`] and [`ottla_controller`].
+//!
+//! One thread owns the metadata log and the Raft engine (`thread`). It copies the log of the
+//! quorum's leader, or leads itself and then has the controller too (`active.rs`): that receives
+//! operations as data ([`ottla_controller::operation`]), and the records that it decides on are
+//! committed with one fsync for all operations that have waited. A second thread (`feed.rs`)
+//! publishes the new image and only then answers this node's own clients; other nodes are answered
+//! at the commit. Tasks talk to the other nodes (`peers.rs`).
+//!
+//! How a node starts:
+//! 1. [`ottla_log::metadata::format::format_if_new`] formats a new directory, and
+//!    [`ottla_log::storage::log_dirs::LogDirs::open`] locks and checks the directories.
+//! 2. [`Quorum::open`] recovers the log and loads the image.
+//! 3. The node opens its listeners, so that the advertised ports are known.
+//! 4. [`Quorum::start`] makes the only voter the leader, registers and unfences the broker, and
+//!    publishes the first image. Any other node begins to look for the leader, or for votes.
+//!
+//! How a node stops:
+//! 1. [`ControllerHandle::controlled_shutdown`] hands over the partitions.
+//! 2. The node closes the partitions' logs.
+//! 3. [`ControllerHandle::close`] gives up the quorum's leadership and closes the metadata log.
+//! 4. The node writes the clean-shutdown file with [`ControllerHandle::broker_epoch`].
+//!
+//! Invariant: [`Quorum::open`] only reads the directory until it knows that this build can serve
+//! the directory's content.
+//!
+//! Differs: the controller does not write a NoOpRecord while nothing happens and no other node
+//! copies the log, because that would cost an idle node two fsyncs a second.
+
+mod active;
+mod cleaning;
+mod committed_offset;
+mod description;
+mod feed;
+mod handle;
+mod measures;
+mod messages;
+mod metadata_log;
+mod peer_requests;
+mod peers;
+mod recovery;
+pub mod refusal;
+mod segments;
+mod snapshot_files;
+pub mod sole_node;
+mod stored;
+mod story;
+mod thread;
+
+use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use self::active::{ControllerParameters, Intervals};
+pub use self::description::{QuorumDescription, ReplicaDescription};
+pub use self::handle::{ControllerHandle, QuorumLeader};
+#[doc(hidden)]
+pub use self::measures::QuorumMeasures;
+pub use self::messages::Address;
+#[doc(hidden)]
+pub use self::messages::Announcement;
+use self::metadata_log::MetadataLog;
+pub use self::metadata_log::{METADATA_DIR, METADATA_TOPIC_ID, MetadataLogConfig};
+use self::peers::{PeerOptions, Peers};
+pub use self::snapshot_files::SnapshotFileError;
+#[doc(hidden)]
+pub use self::stored::StoredMetadata;
+use ottla_client::nodes::NodeConnections;
+use ottla_controller::topic_policy::TopicPolicy;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+
+use self::stored::StoredQuorum;
+use self::thread::{OpenedQuorum, QuorumThread};
+use crate::controller_link::link::ControllerLink;
+use crate::schema_validation::registry;
+pub use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::features;
+use ottla_log::metadata::image::{Endpoint, MetadataImage, ScramImage};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::metadata::record::RecordError;
+use ottla_log::metadata::replay::ReplayError;
+use ottla_log::metadata::schema::ConfigSchema;
+use ottla_log::raft::control::RaftRecordError;
+use ottla_log::raft::engine::{Engine, LogEnd, RaftOptions};
+use ottla_log::raft::fetching::FetchError;
+use ottla_log::raft::log::{RaftLog, RaftLogError};
+use ottla_log::raft::quorum_state::QuorumStateError;
+use ottla_log::raft::snapshot::SnapshotPolicy;
+use ottla_log::raft::voters::{VoterEndpoint, VoterSet};
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::fs;
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_wire::protocol::codec::{EncodeError, VersionRange};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{
+    BrokerRegistrationRequest, ControllerRegistrationRequest, broker_registration_request, controller_registration_request,
+};
+
+/// The parameters of a node's part in the quorum.
+#[derive(Clone)]
+pub struct QuorumOptions {
+    pub node_id: i32,
+    /// `metadata.log.dir`. The caller has formatted and locked it.
+    pub metadata_log_dir: PathBuf,
+    /// Whether the node has the controller's role, and so may vote and lead.
+    pub is_controller: bool,
+    /// `controller.quorum.voters`, which decides who votes only under kraft.version 0; empty if it
+    /// is not set.
+    pub static_voters: VoterSet,
+    /// `controller.quorum.bootstrap.servers`.
+    pub bootstrap_servers: Vec<Address>,
+    /// `controller.quorum.auto.join.enable`.
+    pub auto_join: bool,
+    /// Whether the node may be one of several. If not, a directory that belongs to a cluster of
+    /// several is refused.
+    pub joins_others: bool,
+    pub timeouts: QuorumTimeouts,
+    pub connections: Arc<NodeConnections>,
+    /// The controller's address, even if its listener stays closed.
+    pub controller_endpoint: VoterEndpoint,
+    pub schema: Arc<dyn ConfigSchema>,
+    pub clock: Arc<dyn Clock>,
+    pub random: Random,
+    /// `broker.session.timeout.ms`.
+    pub session_timeout_ms: u64,
+    /// `leader.imbalance.check.interval.seconds`, or `None` without `auto.leader.rebalance.enable`.
+    pub leader_rebalance_interval_ms: Option<u64>,
+    /// `unclean.leader.election.interval.ms`.
+    pub unclean_election_interval_ms: u64,
+    /// `metadata.max.idle.interval.ms`.
+    pub max_idle_interval_ms: u64,
+    pub snapshot_policy: SnapshotPolicy,
+    pub log_config: MetadataLogConfig,
+}
+
+/// How patient the nodes of a quorum are with each other, and how much they fetch at once. The
+/// fields are named after the properties, without `controller.quorum.`.
+#[derive(Debug, Clone, Copy)]
+pub struct QuorumTimeouts {
+    pub election_timeout_ms: u64,
+    pub fetch_timeout_ms: u64,
+    pub request_timeout_ms: u64,
+    pub election_backoff_max_ms: u64,
+    pub retry_backoff_ms: u64,
+    pub fetch_max_bytes: i32,
+    pub fetch_snapshot_max_bytes: i32,
+}
+
+impl Default for QuorumTimeouts {
+    fn default() -> QuorumTimeouts {
+        QuorumTimeouts {
+            election_timeout_ms: 1000,
+            fetch_timeout_ms: 2000,
+            request_timeout_ms: 2000,
+            election_backoff_max_ms: 1000,
+            retry_backoff_ms: 20,
+            fetch_max_bytes: 1 << 20,
+            fetch_snapshot_max_bytes: 1 << 20,
+        }
+    }
+}
+
+/// The parameters of the broker's registration.
+#[derive(Debug, Clone)]
+pub struct BrokerOptions {
+    pub cluster_id: String,
+    /// The advertised listeners.
+    pub listeners: Vec<Endpoint>,
+    pub rack: Option<String>,
+    /// The log directories that are online.
+    pub directories: Vec<Uuid>,
+    /// The epoch from the clean-shutdown file, or -1 after an unclean stop.
+    pub previous_broker_epoch: i64,
+    /// Every process has a new one.
+    pub incarnation_id: Uuid,
+}
+
+impl BrokerOptions {
+    #[doc(hidden)]
+    pub fn registration_request(&self, node_id: i32) -> BrokerRegistrationRequest {
+        let listeners = self.listeners.iter().map(|endpoint| broker_registration_request::Listener {
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: endpoint.security_protocol,
+            ..Default::default()
+        });
+        let features = supported_features().map(|(name, range)| broker_registration_request::Feature {
+            name: name.to_owned(),
+            min_supported_version: range.min,
+            max_supported_version: range.max,
+            ..Default::default()
+        });
+        BrokerRegistrationRequest {
+            broker_id: node_id,
+            cluster_id: self.cluster_id.clone(),
+            incarnation_id: self.incarnation_id,
+            listeners: listeners.collect(),
+            features: features.collect(),
+            rack: self.rack.clone(),
+            log_dirs: self.directories.clone(),
+            previous_broker_epoch: self.previous_broker_epoch,
+            ..Default::default()
+        }
+    }
+}
+
+/// Why the quorum cannot continue. The node must stop.
+#[derive(Debug, thiserror::Error)]
+pub enum QuorumError {
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error(transparent)]
+    Log(#[from] RaftLogError),
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotFileError),
+    #[error("{path}: {source}", path = path.display())]
+    QuorumState { path: PathBuf, source: QuorumStateError },
+    #[error("{0} is not formatted")]
+    NotFormatted(PathBuf),
+    #[error("metadata log: {0}")]
+    RaftRecord(#[from] RaftRecordError),
+    #[error("metadata record at offset {offset}: {source}")]
+    Record { offset: i64, source: RecordError },
+    #[error("metadata record in {file}: {source}")]
+    SnapshotRecord { file: String, source: RecordError },
+    #[error("metadata batch at offset {offset}: {source}")]
+    Replay { offset: i64, source: ReplayError },
+    #[error("{file}: {source}")]
+    ReplaySnapshot { file: String, source: ReplayError },
+    #[error("the thread that publishes the metadata has ended")]
+    FeedEnded,
+    #[error("a metadata batch of {size_bytes} bytes is too large")]
+    BatchTooLarge { size_bytes: usize },
+    #[error("a metadata record cannot be written: {0}")]
+    Unwritable(EncodeError),
+    #[error("node {node_id} is not the only voter of its metadata quorum")]
+    NotOnlyVoter { node_id: i32 },
+    #[error(transparent)]
+    OtherNodes(#[from] sole_node::OtherNodes),
+    #[error("directory id {directory_id} is not that of the voter: node {node_id} votes with another metadata log directory")]
+    OtherDirectory { node_id: i32, directory_id: Uuid },
+    #[error(transparent)]
+    Refused(#[from] refusal::Refusal),
+    #[error("the metadata log begins at offset {start_offset}, but no snapshot reaches that far")]
+    NoSnapshot { start_offset: i64 },
+    #[error("the broker's registration was refused: {code}")]
+    RegistrationRefused { code: ErrorCode },
+}
+
+/// The quorum's state on this node, loaded but not started yet.
+pub struct Quorum {
+    cluster_id: String,
+    image: MetadataImage,
+    timeouts: QuorumTimeouts,
+    connections: Arc<NodeConnections>,
+    parts: OpenedQuorum,
+}
+
+impl std::fmt::Debug for Quorum {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Quorum").field("cluster_id", &self.cluster_id).finish_non_exhaustive()
+    }
+}
+
+impl Quorum {
+    /// Checks whether [`Quorum::open`] would accept the directory. The function reads all of it and
+    /// changes nothing.
+    pub fn check(options: QuorumOptions) -> Result<(), QuorumError> {
+        Quorum::check_beside(&options, std::slice::from_ref(&options.metadata_log_dir))
+    }
+
+    /// As [`Quorum::check`], for a node that keeps its partitions in `log_dirs`.
+    #[doc(hidden)]
+    pub fn check_beside(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<(), QuorumError> {
+        StoredQuorum::read(options, log_dirs).map(drop)
+    }
+
+    /// As [`Quorum::check_beside`], and returns what a start would go on with.
+    #[doc(hidden)]
+    pub fn read_beside(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<StoredMetadata, QuorumError> {
+        let StoredQuorum { local, whole, bootstrap, .. } = StoredQuorum::read(options, log_dirs)?;
+        let image = whole.loader.next().clone();
+        let is_alone = whole.voters.latest().is_some_and(|voters| voters.is_only(local));
+        Ok(StoredMetadata { users: stored::users(&image, &bootstrap), image, is_alone })
+    }
+
+    /// Sets the rules that this node enforces while it is the active controller.
+    #[doc(hidden)]
+    pub fn set_topic_policy(&mut self, policy: Arc<TopicPolicy>) {
+        self.parts.controller.topic_policy = policy;
+    }
+
+    /// Loads the metadata log and recovers it.
+    pub fn open(options: QuorumOptions) -> Result<Quorum, QuorumError> {
+        let log_dirs = [options.metadata_log_dir.clone()];
+        Quorum::open_beside(options, &log_dirs)
+    }
+
+    /// As [`Quorum::open`], for a node that keeps its partitions in `log_dirs`.
+    #[doc(hidden)]
+    pub fn open_beside(options: QuorumOptions, log_dirs: &[PathBuf]) -> Result<Quorum, QuorumError> {
+        let StoredQuorum {
+            meta,
+            metadata_dir,
+            local,
+            snapshots,
+            snapshot_ids,
+            whole,
+            committed,
+            committed_offset,
+            read,
+            bootstrap,
+            quorum_state,
+        } = StoredQuorum::read(&options, log_dirs)?;
+        let dir = &options.metadata_log_dir;
+        let newest = snapshot_ids.last().copied();
+        let start_offset = newest.map_or(0, |id| id.end_offset);
+
+        // From here on this node may change the directory.
+        fs::create_dir_all(&metadata_dir)?;
+        snapshots.remove_unfinished()?;
+        read.remove_the_rest(&metadata_dir)?;
+        snapshots.delete_before(read.start_offset)?;
+        let oldest = snapshot_ids.iter().map(|id| id.end_offset).find(|&offset| offset >= read.start_offset).unwrap_or(0);
+        let mut log = MetadataLog::open(dir, oldest, &options.log_config, Arc::clone(&options.clock))?;
+        if log.end_offset() == start_offset && ![0, newest.map_or(0, |id| id.epoch)].contains(&log.last_epoch()) {
+            // The leader epochs are still those of the log that the snapshot has replaced.
+            log.truncate_fully_and_start_at(start_offset)?;
+        }
+        // A snapshot holds committed records only.
+        log.note_high_watermark(start_offset);
+        if log.end_offset() != read.end_offset {
+            return Err(RaftLogError::Failed(format!(
+                "metadata log: read up to {}, recovered up to {}",
+                read.end_offset,
+                log.end_offset()
+            ))
+            .into());
+        }
+
+        // A killed process leaves records and a vote that are readable but perhaps not durable, and
+        // the other nodes will take them for promises. The only voter syncs with its first commit.
+        let is_alone = whole.voters.latest().is_some_and(|voters| voters.is_only(local));
+        if !is_alone {
+            log.flush()?;
+            fs::sync_dir(&metadata_dir)?;
+        }
+        // The format step creates the log's directory only if it writes a snapshot there.
+        if quorum_state.is_none() && newest.is_none() {
+            fs::sync_dir(dir)?;
+        }
+
+        let mut random = options.random;
+        let last_epoch = log.last_epoch().max(newest.map_or(0, |id| id.epoch));
+        let log_end = LogEnd { last_epoch, end_offset: log.end_offset() };
+        let raft = RaftOptions {
+            local,
+            election_timeout_ms: options.timeouts.election_timeout_ms,
+            fetch_timeout_ms: options.timeouts.fetch_timeout_ms,
+            election_backoff_max_ms: options.timeouts.election_backoff_max_ms,
+        };
+        let (now_ms, engine_random) = (options.clock.monotonic_ms(), Random::new(random.next_u64()));
+        let mut engine = Engine::new(raft, quorum_state, log_end, whole.voters, engine_random, now_ms);
+        engine.set_local_endpoints(vec![options.controller_endpoint.clone()]);
+        engine.set_snapshots(snapshots.range()?);
+        engine.set_committed_offset(committed_offset.get());
+        let registration = controller_registration(options.node_id, &options.controller_endpoint, &mut random);
+
+        Ok(Quorum {
+            cluster_id: meta.cluster_id.clone(),
+            image: whole.loader.next().clone(),
+            timeouts: options.timeouts,
+            connections: options.connections,
+            parts: OpenedQuorum {
+                node_id: options.node_id,
+                clock: options.clock,
+                random,
+                engine,
+                log,
+                committed_offset,
+                // The feed counts what it reads itself.
+                bytes_since_snapshot: if committed.next_offset() < read.end_offset { 0 } else { read.size_bytes },
+                metadata: committed,
+                snapshots,
+                policy: options.snapshot_policy,
+                dir: metadata_dir,
+                controller: ControllerParameters {
+                    cluster_id: meta.cluster_id,
+                    schema: options.schema,
+                    session_timeout_ms: options.session_timeout_ms,
+                    intervals: Intervals {
+                        balance_ms: options.leader_rebalance_interval_ms,
+                        unclean_election_ms: options.unclean_election_interval_ms,
+                        max_idle_ms: options.max_idle_interval_ms,
+                    },
+                    ignores_case: ottla_log::internal::ignores_case(dir),
+                    topic_policy: Arc::default(),
+                    bootstrap,
+                    registration,
+                },
+                endpoint: options.controller_endpoint,
+                bootstrap_servers: options.bootstrap_servers,
+                static_voters: Some(options.static_voters).filter(|voters| !voters.is_empty()),
+                election_timeout: Duration::from_millis(options.timeouts.election_timeout_ms),
+                retry_backoff_ms: options.timeouts.retry_backoff_ms.max(1),
+                is_controller: options.is_controller,
+                auto_join: options.auto_join && options.is_controller,
+            },
+        })
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    /// Returns the ID of the metadata log's directory.
+    pub fn directory_id(&self) -> Uuid {
+        self.parts.engine.local().directory_id
+    }
+
+    /// Returns whether this node is the only voter. Only then does [`Quorum::start`] return with the
+    /// broker registered and the first image published.
+    pub fn is_alone(&self) -> bool {
+        self.parts.engine.is_only_voter()
+    }
+
+    /// Returns the counter of the metadata log's writes that have found no space.
+    #[doc(hidden)]
+    pub fn writes_without_space(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.parts.log.writes_without_space)
+    }
+
+    /// Replaces the controller's address from the format step with another one, which the other
+    /// nodes and clients are told.
+    pub fn advertise_controller(&mut self, endpoint: VoterEndpoint) {
+        self.parts.controller.registration.listeners = vec![controller_listener(&endpoint)];
+        self.parts.engine.set_local_endpoints(vec![endpoint.clone()]);
+        self.parts.endpoint = endpoint;
+    }
+
+    /// Sets the protocol that the controller's registration names for its listener.
+    #[doc(hidden)]
+    pub fn advertise_security_protocol(&mut self, protocol: SecurityProtocol) {
+        self.parts.controller.registration.listeners.iter_mut().for_each(|listener| listener.security_protocol = protocol.code());
+    }
+
+    #[doc(hidden)]
+    pub fn stored_users(&self) -> ScramImage {
+        stored::users(&self.image, &self.parts.controller.bootstrap)
+    }
+
+    /// Returns what this node reports of itself as a controller.
+    #[doc(hidden)]
+    pub fn controller_registration(&self) -> ControllerRegistrationRequest {
+        self.parts.controller.registration.clone()
+    }
+
+    /// Returns the image of the log before this node adds to it. Unless this node is the only voter,
+    /// the last records may not be committed.
+    pub fn image(&self) -> &MetadataImage {
+        &self.image
+    }
+
+    /// Starts the quorum. If this node is the only voter, the first image is published when the
+    /// function returns, and if there is a broker, it is registered and unfenced. Any other node
+    /// publishes its first image once it has found the leader, and its broker registers itself.
+    ///
+    /// If the caller is within a tokio runtime, the publishers run within it too, now and later on a
+    /// thread of their own. Only there can this node talk to others.
+    pub fn start(self, broker: Option<BrokerOptions>, publishers: Vec<Arc<dyn Publisher>>) -> Result<ControllerHandle, QuorumError> {
+        let is_alone = self.is_alone();
+        let runtime = tokio::runtime::Handle::try_current().ok();
+        let (sender, receiver) = mpsc::channel();
+        let sender = Arc::new(sender);
+        let options = PeerOptions {
+            cluster_id: self.cluster_id,
+            local: self.parts.engine.local(),
+            endpoint: self.parts.endpoint.clone(),
+            request_timeout: Duration::from_millis(self.timeouts.request_timeout_ms),
+            retry_backoff: Duration::from_millis(self.timeouts.retry_backoff_ms.max(1)),
+            fetch_max_bytes: self.timeouts.fetch_max_bytes,
+            fetch_snapshot_max_bytes: self.timeouts.fetch_snapshot_max_bytes,
+        };
+        let peers = runtime.clone().map(|runtime| Peers::new(runtime, options, Arc::clone(&self.connections), Arc::downgrade(&sender)));
+        let snapshots = self.parts.snapshots.clone();
+        let mut thread = QuorumThread::new(self.parts, publishers, peers, Arc::downgrade(&sender));
+        if is_alone {
+            thread.start_alone(broker)?;
+        }
+        let handle = ControllerHandle {
+            sender,
+            snapshots,
+            kraft_version: Arc::clone(&thread.kraft_version),
+            clock: Arc::clone(&thread.clock),
+            broker_epoch: Arc::clone(&thread.broker_epoch),
+            link: ControllerLink::new(thread.node_id, thread.leader.subscribe(), self.connections, thread.published_offset.clone()),
+            failure: thread.failure.subscribe(),
+            refused_leaders: Arc::clone(&thread.refused_leaders),
+            measuring: Arc::clone(&thread.measuring),
+        };
+        let run = move || {
+            let _inside = runtime.as_ref().map(|runtime| runtime.enter());
+            thread.run(receiver);
+        };
+        let spawned = std::thread::Builder::new().name("controller".to_owned()).spawn(run);
+        spawned.map_err(|error| RaftLogError::Failed(format!("cannot start the controller's thread: {error}")))?;
+        Ok(handle)
+    }
+}
+
+/// Returns the features with which this node registers.
+fn supported_features() -> impl Iterator<Item = (&'static str, VersionRange)> {
+    features::SUPPORTED.into_iter().chain(registry::feature())
+}
+
+fn controller_registration(node_id: i32, endpoint: &VoterEndpoint, random: &mut Random) -> ControllerRegistrationRequest {
+    let features = supported_features().map(|(name, range)| controller_registration_request::Feature {
+        name: name.to_owned(),
+        min_supported_version: range.min,
+        max_supported_version: range.max,
+        ..Default::default()
+    });
+    ControllerRegistrationRequest {
+        controller_id: node_id,
+        incarnation_id: Uuid::random(random),
+        listeners: vec![controller_listener(endpoint)],
+        features: features.collect(),
+        ..Default::default()
+    }
+}
+
+fn controller_listener(endpoint: &VoterEndpoint) -> controller_registration_request::Listener {
+    controller_registration_request::Listener {
+        name: endpoint.name.clone(),
+        host: endpoint.host.clone(),
+        port: endpoint.port,
+        security_protocol: 0,
+        ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod golden_tests;
+#[cfg(test)]
+mod tests;

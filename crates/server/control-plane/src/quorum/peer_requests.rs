@@ -1,0 +1,130 @@
+//! How the handlers of the controller's listeners pass the requests of other nodes to the quorum's
+//! thread. Every method returns `None` once the thread has ended.
+
+use std::fs::File;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_client::conn::api_versions_request;
+use ottla_client::nodes::Purpose;
+use ottla_log::metadata::features;
+use ottla_log::raft::election::{VoteAnswer, VoteAsked};
+use ottla_log::raft::fetching::{FetchAnswer, FetchAsked};
+use ottla_log::raft::reconfiguration::VoterChange;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::ReplicaKey;
+use ottla_log::storage::errors::StorageError;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::sync::oneshot;
+
+use super::handle::{ControllerHandle, Message};
+use super::messages::{Announcement, Answered, LeaderAnswer, PeerRequest, RaftMessage, Reply};
+
+/// How long a change of the voters may take.
+const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often [`ControllerHandle::majority_ended`] looks for the voters.
+const MAJORITY_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+impl ControllerHandle {
+    async fn ask_thread<T>(&self, request: impl FnOnce(Reply<T>) -> PeerRequest) -> Option<Answered<T>> {
+        let (reply, answer) = oneshot::channel();
+        self.sender.send(Message::Raft(RaftMessage::Request(request(reply)))).ok()?;
+        answer.await.ok()
+    }
+
+    /// Returns the finalized kraft.version, as far as this node has read the log.
+    #[doc(hidden)]
+    pub fn kraft_version(&self) -> i16 {
+        self.kraft_version.load(Ordering::Relaxed)
+    }
+
+    /// Decides about a vote. It is on disk when this returns.
+    #[doc(hidden)]
+    pub async fn vote(&self, asked: VoteAsked) -> Option<Answered<VoteAnswer>> {
+        self.ask_thread(|reply| PeerRequest::Vote { asked, reply }).await
+    }
+
+    /// Returns what follows another replica's log. If there is nothing new, this waits at most
+    /// `max_wait_ms` for records or for a high watermark above `high_watermark`.
+    #[doc(hidden)]
+    pub async fn fetch_metadata_log(&self, asked: FetchAsked, high_watermark: i64, max_wait_ms: u64) -> Option<Answered<FetchAnswer>> {
+        self.ask_thread(|reply| PeerRequest::Fetch { asked, high_watermark, max_wait_ms, reply }).await
+    }
+
+    /// Decides whether another replica may read a snapshot here.
+    #[doc(hidden)]
+    pub async fn fetch_snapshot(&self, from: ReplicaKey, epoch: i32) -> Option<Answered<LeaderAnswer>> {
+        self.ask_thread(|reply| PeerRequest::FetchSnapshot { from, epoch, reply }).await
+    }
+
+    /// Opens a snapshot's file, and returns it with its size; `None` if there is none.
+    #[doc(hidden)]
+    pub fn open_snapshot(&self, id: SnapshotId) -> Result<Option<(File, u64)>, StorageError> {
+        self.snapshots.open(id)
+    }
+
+    /// Verifies a snapshot, or without an id the newest. A damaged one is soon replaced.
+    #[doc(hidden)]
+    pub async fn is_snapshot_damaged(&self, id: Option<SnapshotId>) -> bool {
+        let snapshots = self.snapshots.clone();
+        let verify = move || id.or_else(|| snapshots.range().ok()?.latest).is_some_and(|id| snapshots.is_damaged(id));
+        ottla_server_common::tasks::spawn_blocking(verify).await.unwrap_or(false)
+    }
+
+    /// Another node says that it leads.
+    #[doc(hidden)]
+    pub async fn leader_announced(&self, announcement: Announcement) -> Option<Answered<LeaderAnswer>> {
+        self.ask_thread(|reply| PeerRequest::LeaderAnnounced { announcement, reply }).await
+    }
+
+    /// The leader says that it leads no more, and who should stand for election, the best first.
+    #[doc(hidden)]
+    pub async fn leader_resigned(&self, announcement: Announcement, successors: Vec<ReplicaKey>) -> Option<Answered<LeaderAnswer>> {
+        self.ask_thread(|reply| PeerRequest::LeaderResigned { announcement, successors, reply }).await
+    }
+
+    /// Adds, removes or updates a voter. Returns when the change is committed, or, unless
+    /// `waits_for_commit` is set, when it is in the log. An error has Kafka's code and message.
+    #[doc(hidden)]
+    pub async fn change_voters(&self, change: VoterChange, waits_for_commit: bool) -> Result<(), (ErrorCode, String)> {
+        let (reply, answer) = oneshot::channel();
+        let request = PeerRequest::ChangeVoters { change, waits_for_commit, reply };
+        // The reply is dropped when the thread ends.
+        let _ = self.sender.send(Message::Raft(RaftMessage::Request(request)));
+        let error = |(code, text): (ErrorCode, &str)| (code, text.to_owned());
+        match tokio::time::timeout(VOTER_CHANGE_TIMEOUT, answer).await {
+            Ok(Ok(result)) => result.map_err(|refusal| error(refusal.to_error())),
+            Ok(Err(_)) => Err(error((ErrorCode::BrokerNotAvailable, ErrorCode::BrokerNotAvailable.message()))),
+            Err(_) => Err(error((ErrorCode::RequestTimedOut, "The voters have not committed the change in time"))),
+        }
+    }
+
+    /// Asks a controller that may become a voter which levels of kraft.version it supports. Returns
+    /// `None` if it does not answer, and the level 0 if it does not know the feature.
+    #[doc(hidden)]
+    pub async fn supported_kraft_versions(&self, (host, port): (&str, u16)) -> Option<(i16, i16)> {
+        let answered = self.link.connections.call(Purpose::Changes, (host, port), &api_versions_request(), VOTER_CHANGE_TIMEOUT).await;
+        let answered = answered.inspect_err(|error| tracing::info!(%error, host, port, "a new voter does not answer")).ok()?;
+        let feature = answered.supported_features.iter().find(|feature| feature.name == features::KRAFT_VERSION);
+        Some(feature.map_or((0, 0), |feature| (feature.min_version, feature.max_version)))
+    }
+
+    /// Waits until so many voters have ended that the others cannot commit anything. An address that
+    /// refuses connections is taken for the end of its process.
+    pub(crate) async fn majority_ended(&self) {
+        loop {
+            tokio::time::sleep(MAJORITY_CHECK_INTERVAL).await;
+            let Some(quorum) = self.describe_quorum().await else { return };
+            let mut ended = 0;
+            for voter in quorum.voters.iter().filter(|voter| voter.key.id != self.node_id()) {
+                let Some(endpoint) = voter.endpoints.first() else { continue };
+                let connection = self.link.connections.connection(Purpose::Votes, &endpoint.host, endpoint.port).await;
+                ended += usize::from(connection.is_err_and(|failures| failures.is_refused()));
+            }
+            if quorum.voters.len() - ended < quorum.voters.majority() {
+                return;
+            }
+        }
+    }
+}

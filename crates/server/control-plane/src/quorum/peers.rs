@@ -1,0 +1,289 @@
+//! Carries requests to the other nodes of the quorum, and their answers back to the quorum's
+//! thread, which never waits for the network itself.
+//!
+//! Each voter has one task for votes and announcements. Only the newest of them matters, so it
+//! replaces one that was not delivered yet. Source: Kafka's `RequestManager`, `KafkaNetworkChannel`.
+
+mod forms;
+
+use std::collections::BTreeMap;
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ottla_client::nodes::{NodeConnections, NodeError, Purpose};
+use ottla_client::troubles::Troubles;
+use ottla_log::raft::election::{VoteAnswer, VoteAsked};
+use ottla_log::raft::fetching::FetchAsked;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint};
+use ottla_server_common::tasks::boxed;
+use ottla_wire::protocol::codec::{Message as _, Request};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{UpdateRaftVoterRequest, VoteRequest};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::handle::Message;
+use super::messages::{Address, AnswerContent, NoAnswer, PeerAnswer, RaftMessage};
+
+/// The first version of Vote that knows pre-votes (KIP-996).
+const PRE_VOTE_VERSION: i16 = 2;
+
+/// What all requests of this node have in common.
+pub(super) struct PeerOptions {
+    pub(super) cluster_id: String,
+    pub(super) local: ReplicaKey,
+    /// Where this node listens for the others.
+    pub(super) endpoint: VoterEndpoint,
+    /// `controller.quorum.request.timeout.ms`.
+    pub(super) request_timeout: Duration,
+    /// `controller.quorum.retry.backoff.ms`.
+    pub(super) retry_backoff: Duration,
+    /// `controller.quorum.fetch.max.bytes`.
+    pub(super) fetch_max_bytes: i32,
+    /// `controller.quorum.fetch.snapshot.max.bytes`.
+    pub(super) fetch_snapshot_max_bytes: i32,
+}
+
+/// Something that a voter should know or decide about.
+#[derive(Debug, Clone)]
+pub(super) enum Notice {
+    Vote(VoteAsked),
+    /// This node leads.
+    Leading {
+        epoch: i32,
+    },
+    /// This node leads no more.
+    Resigned {
+        epoch: i32,
+        successors: Vec<ReplicaKey>,
+    },
+}
+
+/// A notice on its way.
+#[derive(Debug, Clone)]
+struct Delivery {
+    to: ReplicaKey,
+    notice: Notice,
+    /// The node is not tried again after this time.
+    until: Instant,
+}
+
+/// The way to the other nodes and back.
+struct Line {
+    options: PeerOptions,
+    connections: Arc<NodeConnections>,
+    /// The nodes that take connections, but do not answer or refuse this node.
+    unhelpful: Troubles,
+    thread: Weak<Sender<Message>>,
+}
+
+/// The other nodes of the quorum.
+pub(super) struct Peers {
+    runtime: Handle,
+    line: Arc<Line>,
+    /// The newest notice for each voter, and where the voter listens.
+    deliveries: BTreeMap<i32, (Address, watch::Sender<Option<Delivery>>)>,
+}
+
+impl Peers {
+    pub(super) fn new(runtime: Handle, options: PeerOptions, connections: Arc<NodeConnections>, thread: Weak<Sender<Message>>) -> Peers {
+        Peers {
+            runtime,
+            line: Arc::new(Line { options, connections, unhelpful: Troubles::default(), thread }),
+            deliveries: BTreeMap::new(),
+        }
+    }
+
+    /// Delivers a notice. If the voter cannot be reached, it is tried again for `patience`.
+    pub(super) fn notify(&mut self, to: ReplicaKey, address: Address, notice: Notice, patience: Duration) {
+        let is_known = self.deliveries.get(&to.id).is_some_and(|(known, _)| *known == address);
+        if !is_known {
+            let (sender, receiver) = watch::channel(None);
+            self.runtime.spawn(boxed(deliver(Arc::clone(&self.line), address.clone(), receiver)));
+            self.deliveries.insert(to.id, (address, sender));
+        }
+        if let Some((_, deliveries)) = self.deliveries.get(&to.id) {
+            deliveries.send_replace(Some(Delivery { to, notice, until: Instant::now() + patience }));
+        }
+    }
+
+    /// Fetches records. The answer has the same `number`.
+    pub(super) fn fetch(&self, (host, port): Address, number: u64, asked: FetchAsked, high_watermark: Option<i64>) {
+        let line = Arc::clone(&self.line);
+        self.runtime.spawn(boxed(async move {
+            let request = forms::fetch_request(&line.options, &asked, high_watermark);
+            let response = line.exchange(Purpose::Metadata, (&host, port), &request).await;
+            let (leader, answer) = match response {
+                Ok(response) => forms::fetch_answer(response).map_or((None, Err(NoAnswer::Lost)), |(leader, answer)| (leader, Ok(answer))),
+                Err(NodeError::Unreachable(failures)) if failures.is_refused() => (None, Err(NoAnswer::Refused)),
+                Err(_) => (None, Err(NoAnswer::Lost)),
+            };
+            line.tell(leader, AnswerContent::Fetch { number, asked, answer });
+        }));
+    }
+
+    /// Fetches the part of a snapshot that begins at `position`. The answer has the same `number`.
+    pub(super) fn fetch_snapshot(&self, (host, port): Address, number: u64, epoch: i32, id: SnapshotId, position: u64) {
+        let line = Arc::clone(&self.line);
+        self.runtime.spawn(boxed(async move {
+            let request = forms::fetch_snapshot_request(&line.options, epoch, id, position);
+            let response = line.call(Purpose::Metadata, (&host, port), &request).await;
+            let read = response.and_then(forms::snapshot_part);
+            let (leader, part) = read.map_or((None, None), |(leader, part)| (leader, Some(part)));
+            line.tell(leader, AnswerContent::SnapshotPart { number, part });
+        }));
+    }
+
+    /// Tells the leader this voter's directory, address and levels of kraft.version.
+    pub(super) fn update_voter(&self, (host, port): Address, epoch: i32) {
+        let line = Arc::clone(&self.line);
+        self.runtime.spawn(boxed(async move {
+            let Ok(connection) = line.connections.connection(Purpose::Votes, &host, port).await else { return };
+            let mut error = ErrorCode::UnsupportedVersion;
+            if connection.version_of::<UpdateRaftVoterRequest>().is_ok() {
+                let request = forms::update_voter_request(&line.options, epoch);
+                let Some(response) = line.call(Purpose::Votes, (&host, port), &request).await else { return };
+                error = ErrorCode::from_code(response.error_code);
+            }
+            match error {
+                // A leader of an older release cannot upgrade kraft.version, and needs no report.
+                ErrorCode::None | ErrorCode::UnsupportedVersion => line.tell(None, AnswerContent::VoterUpdate { epoch }),
+                _ => tracing::info!(error = error.name(), "the leader does not take this voter's address and directory yet"),
+            }
+        }));
+    }
+
+    /// Asks the leader to make this node a voter.
+    pub(super) fn add_voter(&self, leader: Address) {
+        self.send(leader, forms::add_voter_request(&self.line.options));
+    }
+
+    /// Asks the leader to remove a voter.
+    pub(super) fn remove_voter(&self, leader: Address, voter: ReplicaKey) {
+        self.send(leader, forms::remove_voter_request(&self.line.options, voter));
+    }
+
+    /// Sends a request whose answer changes nothing here. Errors are logged.
+    fn send<R: Request + Send + Sync + 'static>(&self, (host, port): Address, request: R) {
+        let line = Arc::clone(&self.line);
+        self.runtime.spawn(boxed(async move {
+            let response = line.call(Purpose::Votes, (&host, port), &request).await;
+            let mut error = ErrorCode::None;
+            if let Some(response) = response {
+                response.each_error_code(&mut |code| error = ErrorCode::from_code(code));
+            }
+            if error.is_error() {
+                tracing::info!(error = error.name(), api = R::KEY.name(), "the leader does not change the voters yet");
+            }
+        }));
+    }
+}
+
+/// Delivers the notices for one voter, one after the other.
+async fn deliver(line: Arc<Line>, address: Address, mut deliveries: watch::Receiver<Option<Delivery>>) {
+    while deliveries.changed().await.is_ok() {
+        loop {
+            let newest = deliveries.borrow_and_update().clone();
+            let Some(Delivery { to, notice, until }) = newest else { break };
+            let is_answered = line.notify(to, &address, &notice).await;
+            if is_answered {
+                break;
+            }
+            if Instant::now() >= until {
+                if matches!(notice, Notice::Resigned { .. }) {
+                    line.tell(None, AnswerContent::Resignation(None));
+                }
+                break;
+            }
+            sleep(line.options.retry_backoff).await;
+        }
+    }
+}
+
+impl Line {
+    /// Sends a notice and passes the answer on. Returns whether there was one.
+    async fn notify(&self, to: ReplicaKey, address: &Address, notice: &Notice) -> bool {
+        let (host, port) = (address.0.as_str(), address.1);
+        let answered = match notice {
+            Notice::Vote(asked) => self.ask_for_vote(to, (host, port), asked).await,
+            Notice::Leading { epoch } => {
+                let request = forms::begin_quorum_epoch_request(&self.options, to, *epoch);
+                let answer = self.call(Purpose::Votes, (host, port), &request).await.and_then(forms::begin_quorum_epoch_answer);
+                answer.map(|(leader, answer)| (leader, AnswerContent::Announcement(answer)))
+            }
+            Notice::Resigned { epoch, successors } => {
+                let request = forms::end_quorum_epoch_request(&self.options, *epoch, successors);
+                let answer = self.call(Purpose::Votes, (host, port), &request).await.and_then(forms::end_quorum_epoch_answer);
+                answer.map(|(leader, answer)| (leader, AnswerContent::Resignation(Some(answer))))
+            }
+        };
+        let is_answered = answered.is_some();
+        if let Some((leader, content)) = answered {
+            self.tell(leader, content);
+        }
+        is_answered
+    }
+
+    async fn ask_for_vote(
+        &self,
+        to: ReplicaKey,
+        (host, port): (&str, u16),
+        asked: &VoteAsked,
+    ) -> Option<(Option<(i32, Address)>, AnswerContent)> {
+        let connection = self.connections.connection(Purpose::Votes, host, port).await.ok()?;
+        let answer = |(leader, answer)| {
+            let VoteAsked { epoch, pre_vote, .. } = *asked;
+            (leader, AnswerContent::Vote { from: to.id, epoch, pre_vote, answer })
+        };
+        if asked.pre_vote && connection.version_of::<VoteRequest>().is_ok_and(|version| version < PRE_VOTE_VERSION) {
+            let unsupported = VoteAnswer { error: ErrorCode::UnsupportedVersion, epoch: -1, leader_id: None, granted: false };
+            return Some(answer((None, unsupported)));
+        }
+        let request = forms::vote_request(&self.options, to, asked);
+        let answered = connection.send_within(&request, self.options.request_timeout).await.map_err(NodeError::from);
+        self.note::<VoteRequest>((host, port), &answered);
+        forms::vote_answer(answered.ok()?).map(answer)
+    }
+
+    async fn call<R: Request>(&self, purpose: Purpose, address: (&str, u16), request: &R) -> Option<R::Response> {
+        self.exchange(purpose, address, request).await.ok()
+    }
+
+    async fn exchange<R: Request>(&self, purpose: Purpose, address: (&str, u16), request: &R) -> Result<R::Response, NodeError> {
+        let answered = self.connections.call(purpose, address, request, self.options.request_timeout).await;
+        self.note::<R>(address, &answered);
+        answered
+    }
+
+    /// Has the log say why a node that takes connections is of no use. The connections themselves
+    /// report a node that takes none.
+    fn note<R: Request>(&self, (host, port): (&str, u16), answered: &Result<R::Response, NodeError>) {
+        let mut cause = None;
+        match answered {
+            Err(NodeError::Unreachable(_)) => return,
+            Err(NodeError::Request(error)) => cause = Some(error.to_string()),
+            Ok(response) => response.each_error_code(&mut |code| match ErrorCode::from_code(code) {
+                ErrorCode::InconsistentClusterId => cause = Some("it has another cluster.id".to_owned()),
+                ErrorCode::ClusterAuthorizationFailed => cause = Some("it denies this node CLUSTER_ACTION".to_owned()),
+                ErrorCode::InvalidVoterKey => cause = Some("it has another node.id or directory than the voter at that address".to_owned()),
+                _ => {}
+            }),
+        }
+        match cause {
+            Some(cause) => {
+                self.unhelpful.failed((host, port), format!("this node cannot work with the controller at {host}:{port}: {cause}"))
+            }
+            None => self.unhelpful.succeeded((host, port)),
+        }
+    }
+
+    fn tell(&self, leader: Option<(i32, Address)>, content: AnswerContent) {
+        // The thread has ended if nobody needs it any more.
+        if let Some(thread) = self.thread.upgrade() {
+            let _ = thread.send(Message::Raft(RaftMessage::Answer(PeerAnswer { leader, content })));
+        }
+    }
+}

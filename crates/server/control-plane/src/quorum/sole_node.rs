@@ -1,0 +1,172 @@
+//! Checks that a node which would be its whole quorum may be that. A node without `process.roles`
+//! listens to no other controllers, so it could not be one of several: it would wait for votes for
+//! ever, or go on alone in the metadata log that it shares with others. And no node may found a
+//! cluster that exists already.
+//!
+//! The quorum refuses the metadata directory before it writes anything there.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::raft::quorum_state::QuorumState;
+use ottla_log::storage::fs;
+use ottla_log::storage::log::parse_topic_partition_name;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::LeaderChangeMessage;
+
+use super::metadata_log::METADATA_DIR;
+
+/// The file in the log's directory which says that the cluster has another quorum. Apache Kafka
+/// ignores it.
+const OTHER_QUORUM: &str = "other-quorum";
+
+/// The node belongs to a cluster of several nodes.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{found}; {advice}")]
+pub struct OtherNodes {
+    /// The file that shows it.
+    found: String,
+    advice: String,
+}
+
+impl OtherNodes {
+    fn in_directory(found: String) -> OtherNodes {
+        let advice = "start this node with the properties file that it has in its cluster (--config FILE), or a new cluster in an empty \
+                      directory (--data DIR)";
+        OtherNodes { found, advice: advice.to_owned() }
+    }
+}
+
+/// Returns why the only voter of the log in `dir` must stop: `leader_id` leads the cluster's real
+/// quorum. The reason is stored, because with each restart the node would serve an empty cluster for
+/// a moment, and raise its epoch towards that of the real one.
+pub(super) fn note_other_quorum(dir: &Path, leader_id: i32) -> OtherNodes {
+    if let Err(error) = fs::write_atomically(&dir.join(OTHER_QUORUM), format!("Node {leader_id} leads another quorum.\n").as_bytes()) {
+        tracing::error!(%error, "cannot note that the cluster has another quorum");
+    }
+    other_quorum(dir)
+}
+
+/// Checks that no leader of another quorum has claimed the node whose log is in `dir`.
+pub(super) fn check_no_other_quorum(dir: &Path) -> Result<(), OtherNodes> {
+    if fs::exists(&dir.join(OTHER_QUORUM)) { Err(other_quorum(dir)) } else { Ok(()) }
+}
+
+fn other_quorum(dir: &Path) -> OtherNodes {
+    OtherNodes {
+        found: "this node is the only controller of its quorum, but another quorum with its cluster ID counts it among its voters"
+            .to_owned(),
+        advice: format!(
+            "if this node has the cluster's topics, stop the other controllers and delete {}; if they have them, move this node's \
+             directories away and run kafka-storage format without --standalone (with --no-initial-controllers, or with all voters in \
+             controller.quorum.voters)",
+            dir.join(OTHER_QUORUM).display()
+        ),
+    }
+}
+
+/// Checks that `quorum-state`, the file at `path`, names no other node.
+pub(super) fn check_quorum_state(path: &Path, state: &QuorumState, voters: &[i32], node_id: i32) -> Result<(), OtherNodes> {
+    let others = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
+    let found = match (state.leader_id, state.voted) {
+        _ if others(voters) => format!("names {} as voters", nodes(&voters.iter().copied().collect())),
+        (Some(leader), _) if leader != node_id => format!("names node {leader} as the leader"),
+        (_, Some(voted)) if voted.id != node_id => format!("has a vote for node {}", voted.id),
+        _ => return Ok(()),
+    };
+    Err(OtherNodes::in_directory(format!("{} {found}, and this is node {node_id}", path.display())))
+}
+
+/// Checks that this node was the only voter when the last leader was elected. With kraft.version 0
+/// the log does not contain the voters themselves, but the record of the election names them.
+pub(super) fn check_last_election(dir: &Path, election: &LeaderChangeMessage, node_id: i32) -> Result<(), OtherNodes> {
+    let voters: BTreeSet<i32> = election.voters.iter().map(|voter| voter.voter_id).chain([election.leader_id]).collect_set();
+    check_voters(dir, &voters, node_id)
+}
+
+/// Checks that this node is the only voter that the metadata log in `dir` names.
+pub(super) fn check_voters(dir: &Path, voters: &BTreeSet<i32>, node_id: i32) -> Result<(), OtherNodes> {
+    if voters.iter().all(|&id| id == node_id) {
+        return Ok(());
+    }
+    let found = format!("the metadata log in {} names {} as voters, and this is node {node_id}", dir.display(), nodes(voters));
+    Err(OtherNodes::in_directory(found))
+}
+
+/// Returns the refusal of a directory that was formatted without voters. Such a node gets the
+/// voters from the controllers of its cluster, unless the properties name them.
+pub(super) fn no_voters(dir: &Path, node_id: i32) -> OtherNodes {
+    OtherNodes {
+        found: format!("{} was formatted without controllers, to join those of a cluster", dir.display()),
+        advice: format!(
+            "name them in controller.quorum.bootstrap.servers, or say that this node is the only one with --override \
+             controller.quorum.voters={node_id}@localhost:9093"
+        ),
+    }
+}
+
+/// Checks that a node whose metadata log in `dir` is empty holds no partitions in `log_dirs`. It
+/// would found a new cluster, which knows none of them and sets them all aside.
+pub(super) fn check_no_partitions(dir: &Path, log_dirs: &[PathBuf]) -> Result<(), OtherNodes> {
+    // A directory that cannot be listed goes offline later.
+    let mut paths = log_dirs.iter().flat_map(|log_dir| fs::list_dirs(log_dir).unwrap_or_default());
+    let Some(partition) = paths.find(|path| !path.ends_with(METADATA_DIR) && parse_topic_partition_name(path).is_some()) else {
+        return Ok(());
+    };
+    Err(OtherNodes {
+        found: format!("the metadata log {} is missing or empty, but there are partitions such as {}", dir.display(), partition.display()),
+        advice: "put the metadata log back (is a disk not mounted?), or move the partitions away to start an empty cluster".to_owned(),
+    })
+}
+
+/// Checks that the cluster has no other brokers. A broker that is fenced and has no replicas does
+/// not count, because it has very probably been removed for good.
+pub(super) fn check_brokers(dir: &Path, image: &MetadataImage, node_id: i32) -> Result<(), OtherNodes> {
+    let registered: BTreeSet<i32> = image.cluster.brokers.keys().copied().filter(|&id| id != node_id).collect_set();
+    if registered.is_empty() {
+        return Ok(());
+    }
+    let has_replicas =
+        |id: i32| image.topics.iter().any(|topic| topic.partitions.values().any(|partition| partition.replicas.contains(&id)));
+    let is_there = |&id: &i32| image.cluster.broker(id).is_some_and(|broker| !broker.fenced) || has_replicas(id);
+    let others: BTreeSet<i32> = registered.into_iter().filter(is_there).collect_set();
+    if others.is_empty() {
+        return Ok(());
+    }
+    let found = format!("the metadata log in {} also registers {}", dir.display(), nodes(&others));
+    Err(OtherNodes::in_directory(found))
+}
+
+/// Returns, for example, "node 1" or "nodes 1, 2, 3".
+fn nodes(ids: &BTreeSet<i32>) -> String {
+    let list = ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
+    if ids.len() == 1 { format!("node {list}") } else { format!("nodes {list}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_log::raft::voters::ReplicaKey;
+    use ottla_wire::common::uuid::Uuid;
+
+    #[test]
+    fn a_quorum_state_may_know_this_node_only() {
+        let check = |leader_id: Option<i32>, voted: Option<i32>, voters: &[i32]| {
+            let voted = voted.map(|id| ReplicaKey { id, directory_id: Uuid::ZERO });
+            check_quorum_state(Path::new("D/quorum-state"), &QuorumState { epoch: 7, leader_id, voted }, voters, 1)
+        };
+        for (leader, voted, voters) in [(None, None, &[][..]), (Some(1), None, &[1]), (None, Some(1), &[1])] {
+            assert_eq!(check(leader, voted, voters), Ok(()));
+        }
+        for (leader, voted, voters, found) in [
+            (Some(1), None, &[1, 2, 3][..], "D/quorum-state names nodes 1, 2, 3 as voters, and this is node 1"),
+            (Some(3), None, &[], "D/quorum-state names node 3 as the leader, and this is node 1"),
+            (None, Some(2), &[1], "D/quorum-state has a vote for node 2, and this is node 1"),
+        ] {
+            let said = check(leader, voted, voters).expect_err("refused").to_string();
+            assert!(said.starts_with(found), "{said}");
+            assert!(said.ends_with("(--data DIR)"), "{said}");
+        }
+    }
+}

@@ -1,0 +1,678 @@
+//! The thread that owns the metadata log and the Raft engine, and the controller while this node
+//! leads the quorum.
+//!
+//! "Committed" has the same meaning as in Raft: a majority of the voters has synced the record to
+//! disk. If this node is the only voter, a record is committed when this node's fsync has returned.
+//!
+//! Invariant: an answer is sent after its records and those of every earlier operation are
+//! committed. Invariant: operations that wait at the same time share one
+//! fsync. Invariant: only an append may fail because the disk is full. Its operation is then
+//! refused with KAFKA_STORAGE_ERROR, and nothing has changed. After any other disk error the
+//! content of the disk is unknown, so the node stops. Invariant: the thread waits for its own disk
+//! and for nothing else, or the other voters would think that it is dead.
+
+mod activation;
+mod answering;
+mod following;
+mod refusing;
+mod search;
+mod upgrade;
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicI16, AtomicI64, AtomicU64, Ordering};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Weak};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use ottla_controller::operation::{Operation, OperationResponse};
+use ottla_controller::unlimited;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::raft::control::control_batch;
+use ottla_log::raft::election::VoteAsked;
+use ottla_log::raft::engine::{Command, Engine, Event, LogEnd};
+use ottla_log::raft::log::{RaftLog, RaftLogError};
+use ottla_log::raft::quorum_state::QuorumState;
+use ottla_log::raft::reconfiguration::VoterChangeRefusal;
+use ottla_log::raft::snapshot::SnapshotPolicy;
+use ottla_log::raft::state::EpochState;
+use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint, VoterSet};
+use ottla_log::storage::fs;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::histogram::Histogram;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+use tokio::sync::{oneshot, watch};
+
+use self::answering::WaitingFetch;
+use self::following::Fetching;
+use super::active::{ControllerParameters, Controlling, Taken};
+use super::cleaning;
+use super::committed_offset::CommittedOffset;
+use super::description::QuorumDescription;
+use super::feed::{Committed, Feed, WaitingResponse};
+use super::handle::{Message, QuorumLeader};
+use super::measures::Measuring;
+use super::messages::{Address, RaftMessage};
+use super::metadata_log::MetadataLog;
+use super::peers::{Notice, Peers};
+use super::recovery::RecoveredMetadata;
+use super::snapshot_files::SnapshotFiles;
+use super::stored::QUORUM_STATE;
+use super::story::Story;
+use super::{BrokerOptions, QuorumError};
+
+/// The largest number of operations that share one fsync.
+const MAX_OPERATIONS_TOGETHER: usize = 256;
+/// How often old snapshots are deleted.
+const CLEANING_INTERVAL_MS: u64 = 60_000;
+/// How long a leader that ends waits until the others have its records, and then until they know of
+/// its end.
+const RESIGNATION_PATIENCE_MS: u64 = 1000;
+
+/// Receives the committed records. During the start the records go directly to the feed, so that
+/// everything is published before the node continues. Later they go to the feed's thread.
+enum FeedHandle {
+    Starting(Box<Feed>),
+    Running { sender: Sender<Committed>, thread: JoinHandle<()> },
+    Closed,
+}
+
+/// The end of the thread.
+struct Closing {
+    reply: oneshot::Sender<()>,
+    /// How many voters have not answered that this node resigned; `None` before it has resigned.
+    unanswered: Option<usize>,
+    deadline_ms: u64,
+}
+
+pub(super) struct QuorumThread {
+    pub(super) node_id: i32,
+    pub(super) clock: Arc<dyn Clock>,
+    random: Random,
+    engine: Engine,
+    log: MetadataLog,
+    committed_offset: CommittedOffset,
+    feed: FeedHandle,
+    pub(super) published_offset: watch::Receiver<i64>,
+    snapshots: SnapshotFiles,
+    policy: SnapshotPolicy,
+    /// The directory of the log.
+    dir: PathBuf,
+    pub(super) leader: watch::Sender<QuorumLeader>,
+    pub(super) kraft_version: Arc<AtomicI16>,
+    pub(super) failure: watch::Sender<Option<String>>,
+    /// How many leaders this node has refused because they lack committed records.
+    pub(super) refused_leaders: Arc<AtomicU64>,
+    pub(super) measuring: Arc<Measuring>,
+
+    story: Story,
+    controlling: Controlling,
+    controller: ControllerParameters,
+    pub(super) broker_epoch: Arc<AtomicI64>,
+
+    /// `None` outside of a tokio runtime, where only a quorum of this node alone can run.
+    peers: Option<Peers>,
+    endpoint: VoterEndpoint,
+    /// `controller.quorum.bootstrap.servers`.
+    bootstrap_servers: Vec<Address>,
+    /// `controller.quorum.voters`.
+    static_voters: Option<VoterSet>,
+    election_timeout: Duration,
+    /// The pause after the first fetch that fails (`controller.quorum.retry.backoff.ms`).
+    retry_backoff_ms: u64,
+    /// Whether the node has the role in which it may vote.
+    is_controller: bool,
+    auto_join: bool,
+    /// When this node next asks the leader to correct what the voters say about it, in monotonic
+    /// milliseconds.
+    next_vote_check_ms: u64,
+    /// How often this node has asked for pre-votes since it last had a leader.
+    rounds_without_leader: u64,
+    /// The last leader that another node named, and its address.
+    named_leader: Option<(i32, Address)>,
+    fetching: Fetching,
+    waiting_fetches: Vec<WaitingFetch>,
+    /// The offset of the last change of the voters, while its request waits for the answer.
+    voter_change: Option<(i64, oneshot::Sender<Result<(), VoterChangeRefusal>>)>,
+
+    /// The high watermark that the feed knows.
+    published_high_watermark: i64,
+    /// Nothing is published before this offset is committed, so that the first image is not an old
+    /// one. `None` until a leader has named its high watermark.
+    first_image_offset: Option<i64>,
+    /// When a new leader stops waiting for the feed's image, in monotonic milliseconds.
+    image_deadline_ms: Option<u64>,
+    /// Sends messages to this thread.
+    own_sender: Weak<Sender<Message>>,
+    /// The next commit writes this state to disk.
+    unwritten_state: Option<QuorumState>,
+    next_cleaning_ms: u64,
+    /// How long batches took to become durable.
+    commit_times: Histogram,
+    closing: Option<Closing>,
+}
+
+/// A quorum that is open but does not run yet: the parts with which its thread begins.
+pub(super) struct OpenedQuorum {
+    pub(super) node_id: i32,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) random: Random,
+    pub(super) engine: Engine,
+    pub(super) log: MetadataLog,
+    pub(super) committed_offset: CommittedOffset,
+    /// Contains only records that are committed.
+    pub(super) metadata: RecoveredMetadata,
+    pub(super) snapshots: SnapshotFiles,
+    pub(super) policy: SnapshotPolicy,
+    /// The directory of the log.
+    pub(super) dir: PathBuf,
+    pub(super) bytes_since_snapshot: u64,
+    pub(super) controller: ControllerParameters,
+    pub(super) endpoint: VoterEndpoint,
+    pub(super) bootstrap_servers: Vec<Address>,
+    pub(super) static_voters: Option<VoterSet>,
+    pub(super) election_timeout: Duration,
+    pub(super) retry_backoff_ms: u64,
+    pub(super) is_controller: bool,
+    /// `controller.quorum.auto.join.enable`, which only controllers have.
+    pub(super) auto_join: bool,
+}
+
+impl QuorumThread {
+    pub(super) fn new(
+        parts: OpenedQuorum,
+        publishers: Vec<Arc<dyn Publisher>>,
+        peers: Option<Peers>,
+        thread: Weak<Sender<Message>>,
+    ) -> QuorumThread {
+        let (now, kraft_version) = (parts.clock.monotonic_ms(), parts.engine.voters().kraft_version());
+        let (publishing, published_offset) = watch::channel(parts.metadata.loader.image().provenance.offset);
+        let feed = Feed {
+            metadata: parts.metadata,
+            log: parts.log.reader(),
+            publishers,
+            snapshots: parts.snapshots.clone(),
+            policy: parts.policy,
+            clock: Arc::clone(&parts.clock),
+            thread: thread.clone(),
+            published_offset: publishing,
+            bytes_since_snapshot: parts.bytes_since_snapshot,
+            last_snapshot_ms: now,
+            next_snapshot_ms: now,
+        };
+        QuorumThread {
+            node_id: parts.node_id,
+            random: parts.random,
+            engine: parts.engine,
+            log: parts.log,
+            committed_offset: parts.committed_offset,
+            feed: FeedHandle::Starting(Box::new(feed)),
+            published_offset,
+            snapshots: parts.snapshots,
+            policy: parts.policy,
+            dir: parts.dir,
+            leader: watch::Sender::new(QuorumLeader { id: -1, epoch: -1, address: None }),
+            kraft_version: Arc::new(AtomicI16::new(kraft_version)),
+            failure: watch::Sender::new(None),
+            refused_leaders: Arc::default(),
+            story: Story::default(),
+            measuring: Arc::default(),
+            controlling: Controlling::No,
+            controller: parts.controller,
+            broker_epoch: Arc::new(AtomicI64::new(-1)),
+            peers,
+            endpoint: parts.endpoint,
+            bootstrap_servers: parts.bootstrap_servers,
+            static_voters: parts.static_voters,
+            election_timeout: parts.election_timeout,
+            retry_backoff_ms: parts.retry_backoff_ms,
+            is_controller: parts.is_controller,
+            auto_join: parts.auto_join,
+            next_vote_check_ms: now,
+            rounds_without_leader: 0,
+            named_leader: None,
+            fetching: Fetching::default(),
+            waiting_fetches: Vec::new(),
+            voter_change: None,
+            published_high_watermark: 0,
+            first_image_offset: None,
+            image_deadline_ms: None,
+            own_sender: thread,
+            unwritten_state: None,
+            next_cleaning_ms: now + CLEANING_INTERVAL_MS,
+            commit_times: Histogram::default(),
+            closing: None,
+            clock: parts.clock,
+        }
+    }
+
+    /// Makes the only voter the leader, completes the log, registers the broker and unfences it.
+    /// All of this is one commit, and the publishers get one image. No client sees the broker too
+    /// early, because the node accepts connections only after all publishers have returned.
+    pub(super) fn start_alone(&mut self, broker: Option<BrokerOptions>) -> Result<(), QuorumError> {
+        self.handle(Event::Tick)?;
+        let (FeedHandle::Starting(feed), &Controlling::Elected { epoch, .. }) = (&self.feed, &self.controlling) else {
+            return Err(QuorumError::NotOnlyVoter { node_id: self.node_id });
+        };
+        // All that is in the log of the only voter is committed.
+        let (image, in_transaction) = (Arc::new(feed.metadata.loader.next().clone()), feed.metadata.loader.in_transaction());
+        self.activate(epoch, image, in_transaction)?;
+        if let Some(broker) = broker {
+            self.register_broker(&broker)?;
+        }
+        self.commit()?;
+        self.tell_leader();
+        Ok(())
+    }
+
+    fn register_broker(&mut self, broker: &BrokerOptions) -> Result<(), QuorumError> {
+        let Controlling::Active(active) = &mut self.controlling else { return Ok(()) };
+        // The process of the broker's last session no longer runs, so the session can end now.
+        // Differs: Kafka's combined node waits until the session expires if it was killed.
+        active.controller.expire_session(self.node_id);
+        let registration = broker.registration_request(self.node_id);
+        let response = active.execute(&registration.into(), &mut unlimited, usize::MAX, &mut self.log)?;
+        let OperationResponse::BrokerRegistration(response) = response else {
+            unreachable!("an operation is answered by the response of its name")
+        };
+        let code = ErrorCode::from_code(response.error_code);
+        if code.is_error() {
+            return Err(QuorumError::RegistrationRefused { code });
+        }
+        self.broker_epoch.store(response.broker_epoch, Ordering::SeqCst);
+        // The heartbeat says that the broker has read all records. This becomes true with the next
+        // commit, which publishes them.
+        let heartbeat = BrokerHeartbeatRequest {
+            broker_id: self.node_id,
+            broker_epoch: response.broker_epoch,
+            current_metadata_offset: self.log.end_offset() - 1,
+            cordoned_log_dirs: Some(Vec::new()),
+            ..Default::default()
+        };
+        active.execute(&heartbeat.into(), &mut unlimited, usize::MAX, &mut self.log).map(drop)
+    }
+
+    /// Serves operations until [`Message::Close`] arrives or no handle is left. If the caller is
+    /// within a tokio runtime, the publishers run within it too.
+    pub(super) fn run(mut self, messages: Receiver<Message>) {
+        let served = self.start_feed().and_then(|()| self.serve(&messages));
+        let published = self.close_feed();
+        match served.and_then(|reply| published.map(|()| reply)) {
+            Ok(reply) => {
+                let closed = self.close_log();
+                if let Err(error) = &closed {
+                    tracing::error!(%error, "the metadata log could not be closed cleanly");
+                }
+                if let Some(reply) = reply {
+                    let _ = reply.send(());
+                }
+            }
+            Err(error) => {
+                tracing::error!(%error, "the controller stops: its state cannot be trusted any more");
+                self.end_controller(ErrorCode::UnknownServerError);
+                fail(&self.failure, &error);
+            }
+        }
+    }
+
+    fn close_log(&mut self) -> Result<(), QuorumError> {
+        if !self.engine.is_only_voter() {
+            // The log syncs the directory when it closes.
+            self.committed_offset.sync()?;
+        }
+        Ok(self.log.close()?)
+    }
+
+    /// Moves the feed to a thread of its own.
+    fn start_feed(&mut self) -> Result<(), QuorumError> {
+        let FeedHandle::Starting(mut feed) = std::mem::replace(&mut self.feed, FeedHandle::Closed) else { return Ok(()) };
+        let (sender, committed) = mpsc::channel();
+        let (failure, runtime) = (self.failure.clone(), tokio::runtime::Handle::try_current().ok());
+        let run = move || {
+            let _inside = runtime.as_ref().map(|runtime| runtime.enter());
+            if let Err(error) = feed.run(&committed) {
+                tracing::error!(%error, "the metadata cannot be published any more");
+                fail(&failure, &error);
+            }
+        };
+        let thread = std::thread::Builder::new().name("metadata-feed".to_owned()).spawn(run);
+        let thread = thread.map_err(|error| RaftLogError::Failed(format!("cannot start the thread that publishes metadata: {error}")))?;
+        self.feed = FeedHandle::Running { sender, thread };
+        Ok(())
+    }
+
+    /// Waits until everything that is committed has been published. Returns an error if the feed's
+    /// thread has panicked.
+    fn close_feed(&mut self) -> Result<(), QuorumError> {
+        let FeedHandle::Running { sender, thread } = std::mem::replace(&mut self.feed, FeedHandle::Closed) else { return Ok(()) };
+        drop(sender);
+        thread.join().map_err(|_| QuorumError::FeedEnded)
+    }
+
+    fn serve(&mut self, messages: &Receiver<Message>) -> Result<Option<oneshot::Sender<()>>, QuorumError> {
+        loop {
+            self.follow();
+            self.tell_leader();
+            let wait = self.next_deadline_ms().saturating_sub(self.clock.monotonic_ms());
+            let mut message = match messages.recv_timeout(Duration::from_millis(wait)) {
+                Ok(message) => Some(message),
+                Err(RecvTimeoutError::Timeout) => None,
+                Err(RecvTimeoutError::Disconnected) => return Ok(None),
+            };
+            let mut taken = 0;
+            while let Some(current) = message.take() {
+                self.receive(current)?;
+                taken += 1;
+                if taken < MAX_OPERATIONS_TOGETHER && self.closing.is_none() {
+                    message = messages.try_recv().ok();
+                }
+            }
+            self.commit()?;
+            if let Some(reply) = self.close_further()? {
+                return Ok(Some(reply));
+            }
+            self.tick()?;
+        }
+    }
+
+    /// Schema validation and feature levels depend on the voters, which only the Raft engine knows.
+    fn maybe_tell_of_voters(&mut self, operation: &Operation) {
+        let needs_voters = matches!(
+            operation,
+            Operation::CreateTopics(_) | Operation::AlterConfigs(_) | Operation::IncrementalAlterConfigs(_) | Operation::UpdateFeatures(_)
+        );
+        if needs_voters && let Controlling::Active(active) = &mut self.controlling {
+            active.controller.set_other_voters(self.engine.other_voters().iter().map(|voter| voter.id).collect());
+        }
+    }
+
+    fn receive(&mut self, message: Message) -> Result<(), QuorumError> {
+        if let Message::Operation(submitted) = &message {
+            self.maybe_tell_of_voters(&submitted.operation);
+            self.maybe_upgrade_kraft_version(&submitted.operation)?;
+        }
+        match message {
+            Message::Operation(submitted) => match &mut self.controlling {
+                Controlling::Active(active) if self.closing.is_none() => {
+                    active.serve(submitted, &mut self.log)?;
+                    self.appended()
+                }
+                _ => {
+                    let _ = submitted.reply.send(Err(ErrorCode::NotController));
+                    Ok(())
+                }
+            },
+            Message::Describe(reply) => {
+                let _ = reply.send(QuorumDescription::new(&self.engine, &*self.clock, self.commit_times.read()));
+                Ok(())
+            }
+            Message::Raft(RaftMessage::Request(request)) => self.answer(request),
+            Message::Raft(RaftMessage::Answer(answer)) => self.take_answer(answer),
+            Message::Raft(RaftMessage::ImagePublished { epoch, image, in_transaction }) => match self.controlling {
+                Controlling::Elected { epoch: current, .. } if current == epoch => self.activate(epoch, image, in_transaction),
+                _ => Ok(()),
+            },
+            Message::Raft(RaftMessage::SnapshotWritten) => {
+                // An older one may be superfluous now.
+                self.next_cleaning_ms = self.clock.monotonic_ms();
+                self.note_snapshots()
+            }
+            Message::Close(reply) => {
+                let deadline_ms = self.clock.monotonic_ms() + RESIGNATION_PATIENCE_MS;
+                self.closing = Some(Closing { reply, unanswered: None, deadline_ms });
+                Ok(())
+            }
+        }
+    }
+
+    /// Goes on with the end, once it has begun. A leader first waits until a majority has all its
+    /// records, because the next leader would cut off the others. Then it tells the voters that they
+    /// need a new leader. Returns where to report the end when they have answered.
+    fn close_further(&mut self) -> Result<Option<oneshot::Sender<()>>, QuorumError> {
+        let now = self.clock.monotonic_ms();
+        let Some(closing) = &self.closing else { return Ok(None) };
+        let is_late = now >= closing.deadline_ms;
+        if closing.unanswered.is_none() {
+            let is_leader = self.engine.is_leader();
+            if is_leader && !is_late && self.engine.high_watermark() != Some(self.log.end_offset()) {
+                return Ok(None);
+            }
+            let others = self.engine.voters().latest().map_or(0, |voters| voters.len().saturating_sub(1));
+            let unanswered = if is_leader { others } else { 0 };
+            if unanswered > 0 {
+                self.handle(Event::Resign)?;
+            }
+            if let Some(closing) = &mut self.closing {
+                (closing.unanswered, closing.deadline_ms) = (Some(unanswered), now + RESIGNATION_PATIENCE_MS);
+            }
+        }
+        let is_over = |closing: &mut Closing| closing.unanswered == Some(0) || now >= closing.deadline_ms;
+        Ok(self.closing.take_if(is_over).map(|closing| closing.reply))
+    }
+
+    fn next_deadline_ms(&self) -> u64 {
+        let mut deadline = self.next_cleaning_ms.min(self.engine.next_deadline_ms().unwrap_or(u64::MAX)).min(self.next_following_ms());
+        if let Controlling::Active(active) = &self.controlling
+            && self.closing.is_none()
+        {
+            deadline = deadline.min(active.next_deadline_ms(self.has_followers()));
+        }
+        deadline = deadline.min(self.image_deadline_ms.unwrap_or(u64::MAX));
+        if let Some(closing) = &self.closing {
+            deadline = deadline.min(closing.deadline_ms);
+        }
+        self.waiting_fetches.iter().map(|waiting| waiting.deadline_ms).fold(deadline, u64::min)
+    }
+
+    /// Returns whether other nodes copy the log of this leader.
+    fn has_followers(&self) -> bool {
+        let (EpochState::Leader(leadership), Some(voters)) = (self.engine.state(), self.engine.voters().latest()) else { return false };
+        voters.len() > 1 || leadership.observers(voters, self.clock.monotonic_ms()).next().is_some()
+    }
+
+    fn tick(&mut self) -> Result<(), QuorumError> {
+        self.handle(Event::Tick)?;
+        let now = self.clock.monotonic_ms();
+        self.load_image_if_late(now)?;
+        let has_followers = self.has_followers();
+        if let Controlling::Active(active) = &mut self.controlling
+            && self.closing.is_none()
+        {
+            active.tick(has_followers, &mut self.log)?;
+        }
+        if now >= self.next_cleaning_ms {
+            self.next_cleaning_ms = now + CLEANING_INTERVAL_MS;
+            cleaning::clean(&self.policy, &self.snapshots, &mut self.log, self.clock.now_ms())?;
+            self.log.remove_deleted_files()?;
+            self.note_snapshots()?;
+        }
+        self.commit()
+    }
+
+    /// Tells the engine where the log of this leader ends now.
+    fn appended(&mut self) -> Result<(), QuorumError> {
+        let log_end = LogEnd { last_epoch: self.engine.epoch(), end_offset: self.log.end_offset() };
+        if self.engine.is_leader() && self.engine.log_end() != log_end { self.handle(Event::Appended(log_end)) } else { Ok(()) }
+    }
+
+    /// Syncs the log. Then publishes the records that are committed and sends their answers.
+    fn commit(&mut self) -> Result<(), QuorumError> {
+        self.appended()?;
+        // The other replicas can write the records to their disks at the same time as this one.
+        self.answer_waiting_fetches()?;
+        let state = self.unwritten_state.take();
+        if state.is_some() || !self.engine.is_flushed() {
+            let state = state.map(|state| self.state_text(&state));
+            let (log, path) = (&mut self.log, &self.dir.join(QUORUM_STATE));
+            let persist = || {
+                std::thread::scope(|scope| {
+                    let persisted = state.map(|text| scope.spawn(move || fs::write_atomically(path, text.as_bytes())));
+                    log.flush().map_err(QuorumError::from)?;
+                    let persisted = persisted.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+                    persisted.transpose().map_err(QuorumError::from)
+                })
+            };
+            self.commit_times.time(persist)?;
+            let end_offset = self.log.end_offset();
+            self.handle(Event::Flushed { end_offset })?;
+            self.answer_waiting_fetches()?;
+        }
+        self.committed_offset.raise(self.engine.committed_offset())?;
+        self.publish()
+    }
+
+    fn handle(&mut self, event: Event) -> Result<(), QuorumError> {
+        self.story.hear(&event);
+        let commands = self.engine.handle(event, self.clock.monotonic_ms());
+        self.measuring.look_at(&self.engine);
+        self.carry_out(commands)
+    }
+
+    fn carry_out(&mut self, commands: Vec<Command>) -> Result<(), QuorumError> {
+        let mut commands = commands.into_iter().peekable();
+        while let Some(command) = commands.next() {
+            match command {
+                // Nothing relies on a state that is replaced at once.
+                Command::Persist(_) if matches!(commands.peek(), Some(Command::Persist(_))) => {}
+                // Differs: Kafka writes the state before the log. The only voter answers only when
+                // both are durable, and it can find out its epoch from its log. So it writes both
+                // at the same time.
+                Command::Persist(state) if self.engine.is_only_voter() => self.unwritten_state = Some(state),
+                Command::Persist(state) => self.persist(state)?,
+                Command::AppendControl { epoch, records } => {
+                    let batch = control_batch(self.log.end_offset(), epoch, self.clock.now_ms(), &records)?;
+                    self.log.append_as_leader(&batch, epoch)?;
+                    if let Controlling::Active(active) = &mut self.controlling {
+                        active.controller.set_next_offset(self.log.end_offset());
+                        active.controller.set_kraft_version(self.engine.voters().kraft_version());
+                    }
+                    self.appended()?;
+                }
+                Command::BecameLeader { epoch, epoch_start_offset } => {
+                    let cause = self.story.cause_of_election(self.node_id);
+                    tracing::info!(cause = cause.as_str(), epoch, epoch_start_offset, "leading the metadata quorum");
+                    self.rounds_without_leader = 0;
+                    self.controlling = Controlling::Elected { epoch, epoch_start_offset, is_image_awaited: false };
+                }
+                Command::LostLeadership { epoch } => {
+                    tracing::info!(epoch, "no longer leading the metadata quorum");
+                    self.end_controller(ErrorCode::NotController);
+                }
+                Command::HighWatermark(offset) => self.log.note_high_watermark(offset),
+                Command::FetchSnapshot(id) => self.begin_snapshot(id)?,
+                Command::RequestVotes { epoch, pre_vote, log_end } => {
+                    self.rounds_without_leader += u64::from(pre_vote);
+                    let candidate = self.engine.local();
+                    for voter in self.engine.other_voters() {
+                        let asked = VoteAsked { epoch, candidate, voter: Some(voter), log_end, pre_vote };
+                        self.notify(voter, Notice::Vote(asked));
+                    }
+                }
+                Command::AnnounceLeader { epoch, to } => {
+                    to.into_iter().for_each(|voter| self.notify(voter, Notice::Leading { epoch }));
+                }
+                Command::AnnounceResignation { epoch, successors } => {
+                    for voter in self.engine.other_voters() {
+                        self.notify(voter, Notice::Resigned { epoch, successors: successors.clone() });
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns where a voter, or the leader that another node has named, listens.
+    fn address_of(&self, id: i32) -> Option<Address> {
+        let named = self.named_leader.as_ref().filter(|(leader, _)| *leader == id).map(|(_, address)| address.clone());
+        named.or_else(|| {
+            let endpoint = self.engine.voters().latest()?.get(id)?.endpoints.first()?;
+            Some((endpoint.host.clone(), endpoint.port))
+        })
+    }
+
+    fn notify(&mut self, voter: ReplicaKey, notice: Notice) {
+        // Differs: Kafka ignores controller.quorum.voters once the log names the voters. But only a
+        // leader can correct the log, so every second election tries the configured address. A node
+        // with another directory refuses the request.
+        let is_turn_of_config = self.rounds_without_leader > 0 && self.rounds_without_leader.is_multiple_of(2);
+        let configured =
+            self.static_voters.as_ref().filter(|_| is_turn_of_config).and_then(|voters| voters.get(voter.id)?.endpoints.first());
+        let address = configured.map(|endpoint| (endpoint.host.clone(), endpoint.port)).or_else(|| self.address_of(voter.id));
+        if let (Some(peers), Some(address)) = (&mut self.peers, address) {
+            let patience = if matches!(notice, Notice::Resigned { .. }) { Duration::ZERO } else { self.election_timeout };
+            peers.notify(voter, address, notice, patience);
+        }
+    }
+
+    /// Writes the file quorum-state. It is on disk when this returns, before any other node hears of
+    /// what is in it.
+    fn persist(&mut self, state: QuorumState) -> Result<(), QuorumError> {
+        self.unwritten_state = None;
+        // Only a new leader can ask for a cut, so this is when the offset must survive a power cut.
+        self.committed_offset.raise(self.engine.committed_offset())?;
+        if state.leader_id.is_some() {
+            self.committed_offset.sync()?;
+        }
+        fs::write_atomically(&self.dir.join(QUORUM_STATE), self.state_text(&state).as_bytes())?;
+        Ok(())
+    }
+
+    fn state_text(&self, state: &QuorumState) -> String {
+        let voters = self.engine.voters();
+        let ids: Vec<i32> = voters.latest().map(|voters| voters.iter().map(|voter| voter.key.id).collect()).unwrap_or_default();
+        state.to_text(voters.kraft_version(), ids.into_iter())
+    }
+
+    fn note_snapshots(&mut self) -> Result<(), QuorumError> {
+        // The feed may have finished a snapshot after a newer one from the leader replaced the log.
+        self.snapshots.delete_before(self.log.start_offset())?;
+        self.engine.set_snapshots(self.snapshots.range()?);
+        Ok(())
+    }
+
+    /// Passes committed records to the feed, with the answers that waited for them.
+    fn publish(&mut self) -> Result<(), QuorumError> {
+        self.story.tell(&self.engine);
+        self.answer_voter_change();
+        let Some(high_watermark) = self.engine.high_watermark() else { return Ok(()) };
+        if !self.engine.is_leader() && self.first_image_offset.is_none_or(|offset| high_watermark < offset) {
+            return Ok(());
+        }
+        let Taken { batches, mut responses, awaited_in } = self.controlling.take_committed(high_watermark);
+        responses.extract_if(.., |response| !response.awaits_publication).for_each(WaitingResponse::send);
+        if awaited_in.is_some() {
+            self.await_image();
+        }
+        if high_watermark <= self.published_high_watermark && responses.is_empty() && awaited_in.is_none() {
+            return Ok(());
+        }
+        self.published_high_watermark = high_watermark;
+        let committed = Committed { high_watermark, batches, responses, awaited_in };
+        match &mut self.feed {
+            FeedHandle::Starting(feed) => feed.publish(committed),
+            FeedHandle::Running { sender, .. } => sender.send(committed).map_err(|_| QuorumError::FeedEnded),
+            FeedHandle::Closed => Err(QuorumError::FeedEnded),
+        }
+    }
+
+    /// Tells the rest of the node who leads and which kraft.version holds, if that has changed.
+    fn tell_leader(&self) {
+        self.kraft_version.store(self.engine.voters().kraft_version(), Ordering::Relaxed);
+        // A leader that has resigned is still the leader of its epoch, but serves nobody.
+        let id = self.engine.leader_id().filter(|_| !matches!(self.engine.state(), EpochState::Resigned { .. }));
+        let address = id.filter(|&id| id != self.node_id).and_then(|id| self.address_of(id));
+        let leader = QuorumLeader { id: id.unwrap_or(-1), epoch: self.engine.epoch(), address };
+        self.leader.send_if_modified(|known| std::mem::replace(known, leader.clone()) != leader);
+    }
+}
+
+/// Stores the reason why the node must stop, unless there is one already.
+fn fail(failure: &watch::Sender<Option<String>>, error: &QuorumError) {
+    failure.send_if_modified(|reason| {
+        let is_first = reason.is_none();
+        reason.get_or_insert_with(|| error.to_string());
+        is_first
+    });
+}

@@ -1,0 +1,77 @@
+//! Starts the controller when this node has been elected, and ends it. Source: Kafka's
+//! `QuorumController.claim` and `renounce`.
+//!
+//! The controller starts from the image of the feed, which has all committed records already. But
+//! the feed may hang in a publisher, on a data disk for example, while this node leads well. Then
+//! the image is built again from the log, so that the cluster does not stay without a controller.
+
+use std::sync::Arc;
+
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::raft::log::RaftLogError;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::sync::watch;
+
+use super::{QuorumThread, fail};
+use crate::quorum::QuorumError;
+use crate::quorum::active::{Controlling, Leadership};
+use crate::quorum::feed::{Committed, Feed};
+use crate::quorum::recovery::RecoveredMetadata;
+
+/// How long a new leader waits for the feed's image.
+const IMAGE_PATIENCE_MS: u64 = 1000;
+
+impl QuorumThread {
+    /// Notes that the feed is asked for the image.
+    pub(super) fn await_image(&mut self) {
+        self.image_deadline_ms = Some(self.clock.monotonic_ms() + IMAGE_PATIENCE_MS);
+    }
+
+    /// Builds the image on a thread of its own if the feed has not sent it in time.
+    pub(super) fn load_image_if_late(&mut self, now_ms: u64) -> Result<(), QuorumError> {
+        let is_late = self.image_deadline_ms.take_if(|deadline_ms| now_ms >= *deadline_ms).is_some();
+        let (true, &Controlling::Elected { epoch, .. }, Some(high_watermark)) = (is_late, &self.controlling, self.engine.high_watermark())
+        else {
+            return Ok(());
+        };
+        tracing::warn!("this node is slow to apply the metadata, so its controller reads the log itself; check its log directories");
+        let mut feed = Feed {
+            metadata: RecoveredMetadata::new(),
+            log: self.log.reader(),
+            publishers: Vec::new(),
+            snapshots: self.snapshots.clone(),
+            policy: self.policy,
+            clock: Arc::clone(&self.clock),
+            thread: self.own_sender.clone(),
+            published_offset: watch::Sender::new(-1),
+            bytes_since_snapshot: 0,
+            last_snapshot_ms: now_ms,
+            next_snapshot_ms: now_ms,
+        };
+        let committed = Committed { high_watermark, batches: Vec::new(), responses: Vec::new(), awaited_in: Some(epoch) };
+        let failure = self.failure.clone();
+        let load = move || feed.publish(committed).unwrap_or_else(|error| fail(&failure, &error));
+        let spawned = std::thread::Builder::new().name("metadata-load".to_owned()).spawn(load);
+        spawned.map_err(|error| RaftLogError::Failed(format!("cannot start the thread that loads the metadata: {error}")))?;
+        Ok(())
+    }
+
+    /// Starts the controller of this leader's epoch from the committed image.
+    pub(super) fn activate(&mut self, epoch: i32, image: Arc<MetadataImage>, in_transaction: bool) -> Result<(), QuorumError> {
+        self.image_deadline_ms = None;
+        let leadership = Leadership { epoch, kraft_version: self.engine.voters().kraft_version() };
+        let random = Random::new(self.random.next_u64());
+        let active = self.controller.start(leadership, image, in_transaction, random, Arc::clone(&self.clock), &mut self.log)?;
+        self.controlling = Controlling::Active(Box::new(active));
+        self.appended()
+    }
+
+    /// Ends the controller. The operations that still wait get `error`.
+    pub(super) fn end_controller(&mut self, error: ErrorCode) {
+        self.image_deadline_ms = None;
+        if let Controlling::Active(active) = std::mem::replace(&mut self.controlling, Controlling::No) {
+            active.end(error);
+        }
+    }
+}

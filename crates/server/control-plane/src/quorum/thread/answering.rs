@@ -1,0 +1,187 @@
+//! What the other nodes of the quorum ask, and how this one answers. Source: the handlers of
+//! requests in Kafka's `KafkaRaftClient`.
+
+use ottla_log::raft::engine::Event;
+use ottla_log::raft::fetching::{FetchAnswer, FetchAsked, FetchedContent};
+use ottla_log::raft::log::RaftLog;
+use ottla_log::raft::reconfiguration::{VoterChange, VoterChangeRefusal};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::QuorumThread;
+use crate::quorum::messages::{Address, Announcement, Answered, LeaderAnswer, PeerRequest, Reply};
+use crate::quorum::{QuorumError, sole_node};
+
+/// The longest that a fetch may wait, whatever it asks for.
+const MAX_WAIT_MS: u64 = 30_000;
+
+/// A fetch that waits for news.
+pub(super) struct WaitingFetch {
+    asked: FetchAsked,
+    /// The high watermark that the other node knows.
+    high_watermark: i64,
+    pub(super) deadline_ms: u64,
+    /// The answer if nothing happens until then.
+    answer: FetchAnswer,
+    reply: Reply<FetchAnswer>,
+}
+
+impl QuorumThread {
+    pub(super) fn answer(&mut self, request: PeerRequest) -> Result<(), QuorumError> {
+        match request {
+            PeerRequest::Vote { asked, reply } => {
+                let (answer, commands) = self.engine.vote(asked, self.clock.monotonic_ms());
+                self.carry_out(commands)?;
+                if let Some(state) = self.unwritten_state.take() {
+                    self.persist(state)?;
+                }
+                self.reply(reply, answer.leader_id, answer);
+            }
+            PeerRequest::Fetch { asked, high_watermark, max_wait_ms, reply } => {
+                let answer = self.read_for(asked)?;
+                if has_news(&answer, high_watermark) || max_wait_ms == 0 {
+                    self.reply(reply, answer.leader_id, answer);
+                } else {
+                    let deadline_ms = self.clock.monotonic_ms() + max_wait_ms.min(MAX_WAIT_MS);
+                    self.waiting_fetches.push(WaitingFetch { asked, high_watermark, deadline_ms, answer, reply });
+                }
+            }
+            PeerRequest::FetchSnapshot { from, epoch, reply } => {
+                let error = self.engine.answer_snapshot_fetch(epoch, from, self.clock.monotonic_ms());
+                self.reply_with_leader(reply, error);
+            }
+            PeerRequest::LeaderAnnounced { announcement, reply } => {
+                if self.engine.is_asked_by_other_quorum(announcement.voter) {
+                    return self.answer_other_quorum(&announcement, reply);
+                }
+                let event = Event::LeaderAnnounced { leader_id: announcement.leader_id, epoch: announcement.epoch };
+                let error = self.hear_of_leader(&announcement, event)?;
+                self.reply_with_leader(reply, error);
+            }
+            PeerRequest::LeaderResigned { announcement, successors, reply } => {
+                if self.engine.is_asked_by_other_quorum(successors.iter().copied().find(|voter| voter.id == self.node_id)) {
+                    return self.answer_other_quorum(&announcement, reply);
+                }
+                let event = Event::LeaderResigned { leader_id: announcement.leader_id, epoch: announcement.epoch, successors };
+                let error = self.hear_of_leader(&announcement, event)?;
+                self.reply_with_leader(reply, error);
+            }
+            PeerRequest::ChangeVoters { change: VoterChange::Update(voter), reply, .. } if self.engine.voters().kraft_version() == 0 => {
+                let _ = reply.send(self.engine.note_reported_voter(voter));
+            }
+            PeerRequest::ChangeVoters { change, waits_for_commit, reply } => {
+                match self.engine.change_voters(change, self.clock.monotonic_ms()) {
+                    Ok((offset, commands)) => {
+                        if waits_for_commit {
+                            self.voter_change = Some((offset, reply));
+                        } else {
+                            let _ = reply.send(Ok(()));
+                        }
+                        self.carry_out(commands)?;
+                    }
+                    Err(refusal) => drop(reply.send(Err(refusal))),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Answers the request that changed the voters, once the change is committed or this node leads
+    /// no more.
+    pub(super) fn answer_voter_change(&mut self) {
+        let is_committed = |offset: i64| self.engine.high_watermark().is_some_and(|end| end > offset);
+        let result = match &self.voter_change {
+            Some((offset, _)) if is_committed(*offset) => Ok(()),
+            Some(_) if !self.engine.is_leader() => Err(VoterChangeRefusal::NotLeader),
+            _ => return,
+        };
+        if let Some((_, reply)) = self.voter_change.take() {
+            let _ = reply.send(result);
+        }
+    }
+
+    /// Answers the leader of another quorum with this cluster's ID, without a word about this one.
+    /// If that leader counts this node among its voters, this node should never have founded a
+    /// quorum, and stops.
+    fn answer_other_quorum(&self, announcement: &Announcement, reply: Reply<LeaderAnswer>) -> Result<(), QuorumError> {
+        self.reply(reply, None, LeaderAnswer { error: ErrorCode::InvalidVoterKey, epoch: 0, leader_id: None });
+        let is_meant = announcement.voter.is_some_and(|voter| voter.id == self.node_id);
+        match is_meant && announcement.leader_id >= 0 && announcement.leader_id != self.node_id {
+            true => Err(sole_node::note_other_quorum(&self.dir, announcement.leader_id).into()),
+            false => Ok(()),
+        }
+    }
+
+    fn hear_of_leader(&mut self, announcement: &Announcement, event: Event) -> Result<ErrorCode, QuorumError> {
+        if announcement.leader_id < 0 {
+            return Ok(ErrorCode::InvalidRequest);
+        }
+        if announcement.epoch < self.engine.epoch() {
+            return Ok(ErrorCode::FencedLeaderEpoch);
+        }
+        if let Some(address) = &announcement.address {
+            self.named_leader = Some((announcement.leader_id, address.clone()));
+        }
+        self.handle(event)?;
+        let is_meant = announcement.voter.is_none_or(|voter| voter.matches(self.engine.local()));
+        Ok(if is_meant { ErrorCode::None } else { ErrorCode::InvalidVoterKey })
+    }
+
+    /// Reads what follows another replica's log.
+    fn read_for(&mut self, asked: FetchAsked) -> Result<FetchAnswer, QuorumError> {
+        match self.engine.answer_fetch(asked, &self.log, self.clock.monotonic_ms()) {
+            Ok((answer, commands)) => {
+                self.carry_out(commands)?;
+                Ok(answer)
+            }
+            Err(error) => {
+                tracing::error!(%error, ?asked, "the metadata log cannot be read for another replica");
+                let (epoch, leader_id) = (self.engine.epoch(), self.engine.leader_id());
+                let content = FetchedContent::Records(Default::default());
+                Ok(FetchAnswer { error: ErrorCode::UnknownServerError, epoch, leader_id, high_watermark: None, content })
+            }
+        }
+    }
+
+    /// Answers the fetches for which there is news, and those that have waited long enough.
+    pub(super) fn answer_waiting_fetches(&mut self) -> Result<(), QuorumError> {
+        if self.waiting_fetches.is_empty() {
+            return Ok(());
+        }
+        for waiting in std::mem::take(&mut self.waiting_fetches) {
+            let has_news = !self.engine.is_leader()
+                || self.engine.epoch() != waiting.asked.epoch
+                || self.log.end_offset() > waiting.asked.fetch_offset
+                || self.engine.high_watermark().is_some_and(|offset| offset > waiting.high_watermark);
+            if has_news {
+                let answer = self.read_for(waiting.asked)?;
+                self.reply(waiting.reply, answer.leader_id, answer);
+            } else if self.clock.monotonic_ms() >= waiting.deadline_ms {
+                self.reply(waiting.reply, waiting.answer.leader_id, waiting.answer);
+            } else if !waiting.reply.is_closed() {
+                self.waiting_fetches.push(waiting);
+            }
+        }
+        Ok(())
+    }
+
+    fn reply_with_leader(&self, reply: Reply<LeaderAnswer>, error: ErrorCode) {
+        let answer = LeaderAnswer { error, epoch: self.engine.epoch(), leader_id: self.engine.leader_id() };
+        self.reply(reply, answer.leader_id, answer);
+    }
+
+    fn reply<T>(&self, reply: Reply<T>, leader_id: Option<i32>, answer: T) {
+        let leader_address = leader_id.and_then(|id| self.advertised_address_of(id));
+        // The receiver no longer exists if the other node has disconnected.
+        let _ = reply.send(Answered { answer, leader_address });
+    }
+
+    fn advertised_address_of(&self, id: i32) -> Option<Address> {
+        if id == self.node_id { Some((self.endpoint.host.clone(), self.endpoint.port)) } else { self.address_of(id) }
+    }
+}
+
+/// Returns whether an answer should not wait.
+fn has_news(answer: &FetchAnswer, high_watermark: i64) -> bool {
+    let is_empty = matches!(&answer.content, FetchedContent::Records(records) if records.is_empty());
+    answer.error.is_error() || !is_empty || answer.high_watermark.is_some_and(|offset| offset > high_watermark)
+}

@@ -1,0 +1,328 @@
+//! How this node copies the log of the quorum's leader: one fetch after the other, and a snapshot
+//! where the leader's log no longer has the records. Source: Kafka's `KafkaRaftClient`, from
+//! `pollFollower` and `pollUnattached` on.
+
+use std::time::Duration;
+
+use ottla_log::raft::engine::{Event, FetchTarget};
+use ottla_log::raft::fetching::{FetchAnswer, FetchAsked, FetchError, FetchedContent};
+use ottla_log::raft::log::RaftLogError;
+use ottla_log::raft::snapshot::SnapshotId;
+use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint, VoterHistory, VoterSet};
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::meta_properties::META_PROPERTIES;
+use ottla_wire::internal::Backoff;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::QuorumThread;
+use super::search::Search;
+use crate::quorum::QuorumError;
+use crate::quorum::messages::{AnswerContent, LeaderAnswer, NoAnswer, PeerAnswer, SnapshotPart};
+use crate::quorum::snapshot_files::PartialSnapshot;
+
+/// The longest pause between two fetches that fail.
+const MAX_BACKOFF_MS: u64 = 200;
+/// How often a follower compares what the voters say about it.
+const VOTE_CHECK_INTERVAL_MS: u64 = 2000;
+
+/// The fetches from one leader in one epoch, or of one that is looked for.
+#[derive(Default)]
+pub(super) struct Fetching {
+    /// Whom to fetch from, and the epoch.
+    target: Option<(FetchTarget, i32)>,
+    /// The number of the last fetch. Answers to earlier ones are ignored.
+    number: u64,
+    search: Search,
+    is_under_way: bool,
+    /// The voter that was asked last, unless that was a bootstrap server.
+    asked: Option<i32>,
+    /// How many fetches have failed since the last one that did not.
+    failures: u32,
+    /// When the next fetch may be sent, in monotonic milliseconds.
+    next_ms: u64,
+    snapshot: Option<PartialSnapshot>,
+    /// Whether this leader has answered this voter's UpdateRaftVoter.
+    has_updated_leader: bool,
+}
+
+impl QuorumThread {
+    /// Sends the next fetch if it is due.
+    pub(super) fn follow(&mut self) {
+        let target = self.engine.fetch_target().map(|target| (target, self.engine.epoch()));
+        if target != self.fetching.target {
+            // The answer to the last fetch says nothing about the new leader.
+            let Fetching { number, search, .. } = self.fetching;
+            self.fetching = Fetching { target, number: number + 1, search: search.restarted(), ..Fetching::default() };
+            self.next_vote_check_ms = 0;
+        }
+        let Some((target, epoch)) = target else { return };
+        let now = self.clock.monotonic_ms();
+        if self.fetching.is_under_way || now < self.fetching.next_ms {
+            return;
+        }
+        let leader = match target {
+            FetchTarget::Leader(id) => self.address_of(id).map(|address| (Some(id), address)),
+            FetchTarget::AnyBootstrapServer => None,
+        };
+        let voters = self.engine.voters().latest().into_iter().flat_map(VoterSet::iter).filter(|voter| voter.key.id != self.node_id);
+        let voters = voters.filter_map(|voter| {
+            let endpoint = voter.endpoints.first()?;
+            Some((Some(voter.key.id), (endpoint.host.clone(), endpoint.port)))
+        });
+        // After an upgrade of kraft.version the configured voters still help to find the leader.
+        let in_log = |id: i32| self.engine.voters().latest()?.get(id)?.endpoints.first();
+        let configured = self.static_voters.iter().flat_map(VoterSet::iter).filter(|voter| voter.key.id != self.node_id);
+        let configured = configured.filter(|voter| in_log(voter.key.id) != voter.endpoints.first());
+        let configured = configured.filter_map(|voter| voter.endpoints.first()).map(|endpoint| (endpoint.host.clone(), endpoint.port));
+        let servers = voters.chain(self.bootstrap_servers.iter().cloned().chain(configured).map(|address| (None, address)));
+        let (Some(((asked, address), is_leader)), Some(peers)) = (self.fetching.search.next(leader, servers), &self.peers) else {
+            self.fetching.next_ms = now + MAX_BACKOFF_MS;
+            return;
+        };
+        self.fetching.number += 1;
+        self.fetching.is_under_way = true;
+        self.fetching.asked = asked;
+        match &self.fetching.snapshot {
+            Some(part) if is_leader => peers.fetch_snapshot(address, self.fetching.number, epoch, part.id, part.size_bytes),
+            _ => peers.fetch(address, self.fetching.number, self.engine.fetch(0), self.engine.high_watermark()),
+        }
+    }
+
+    /// Returns when the next fetch is due, in monotonic milliseconds.
+    pub(super) fn next_following_ms(&self) -> u64 {
+        if self.fetching.target.is_none() || self.fetching.is_under_way { u64::MAX } else { self.fetching.next_ms }
+    }
+
+    pub(super) fn take_answer(&mut self, answer: PeerAnswer) -> Result<(), QuorumError> {
+        let PeerAnswer { leader, content } = answer;
+        if let Some(leader) = leader {
+            self.named_leader = Some(leader);
+        }
+        match content {
+            AnswerContent::Vote { from, epoch, pre_vote, answer } => self.handle(Event::VoteAnswered { from, epoch, pre_vote, answer }),
+            AnswerContent::Announcement(answer) => self.hear_from(answer),
+            AnswerContent::Resignation(answer) => {
+                if let Some(closing) = &mut self.closing {
+                    closing.unanswered = closing.unanswered.map(|unanswered| unanswered.saturating_sub(1));
+                }
+                answer.map_or(Ok(()), |answer| self.hear_from(answer))
+            }
+            AnswerContent::VoterUpdate { epoch } => {
+                self.fetching.has_updated_leader |= epoch == self.engine.epoch();
+                Ok(())
+            }
+            AnswerContent::Fetch { number, .. } | AnswerContent::SnapshotPart { number, .. } if number != self.fetching.number => Ok(()),
+            AnswerContent::Fetch { asked, answer, .. } => self.take_fetched(&asked, answer),
+            AnswerContent::SnapshotPart { part, .. } => self.take_snapshot_part(part),
+        }
+    }
+
+    fn hear_from(&mut self, LeaderAnswer { error, epoch, leader_id }: LeaderAnswer) -> Result<(), QuorumError> {
+        self.handle(Event::AnnouncementAnswered { error, epoch, leader_id })
+    }
+
+    /// Notes that the last fetch brought nothing, so that the next one waits.
+    fn fetch_failed(&mut self) {
+        let [first, longest] = [self.retry_backoff_ms, MAX_BACKOFF_MS].map(Duration::from_millis);
+        let backoff_ms = Backoff::new(first, longest).exact(self.fetching.failures).as_millis() as u64;
+        self.fetching.failures += 1;
+        self.fetching.next_ms = self.clock.monotonic_ms() + backoff_ms;
+    }
+
+    fn take_fetched(&mut self, asked: &FetchAsked, answer: Result<FetchAnswer, NoAnswer>) -> Result<(), QuorumError> {
+        self.fetching.is_under_way = false;
+        let answer = match answer {
+            Ok(answer) => answer,
+            Err(reason) => {
+                self.fetching.search.unanswered();
+                self.fetch_failed();
+                return match self.fetching.asked {
+                    Some(leader_id) if reason == NoAnswer::Refused => self.handle(Event::LeaderEnded { leader_id, epoch: asked.epoch }),
+                    _ => Ok(()),
+                };
+            }
+        };
+        let news = news_of_leader(self.fetching.asked, asked.epoch, &answer);
+        let (has_failed, high_watermark) = (answer.error.is_error(), answer.high_watermark);
+        self.fetching.search.answered(has_failed);
+        if has_failed {
+            if answer.epoch < 0 && self.fetching.failures == 0 {
+                log_refusal(answer.error);
+            }
+            self.fetch_failed();
+        }
+        let has_records = matches!(answer.content, FetchedContent::Records(_));
+        match self.engine.take_fetched(asked, answer, &mut self.log, self.clock.monotonic_ms()) {
+            Ok(commands) => {
+                if !has_failed && self.engine.leader_id().is_none() {
+                    // A leader that this node has refused goes on answering.
+                    self.fetch_failed();
+                } else if !has_failed {
+                    self.fetching.failures = 0;
+                    self.rounds_without_leader = 0;
+                    self.measuring.leader_answered(high_watermark);
+                    self.first_image_offset = self.first_image_offset.or(high_watermark);
+                    if has_records {
+                        self.check_own_vote();
+                    } else if commands.is_empty() {
+                        // A leader that keeps offering a snapshot which this node has is not asked
+                        // in a tight loop.
+                        self.fetching.next_ms = self.clock.monotonic_ms() + self.retry_backoff_ms;
+                    }
+                }
+                self.carry_out(commands)?;
+                news.map_or(Ok(()), |event| self.handle(event))
+            }
+            Err(FetchError::TruncationBelowHighWatermark { .. }) => self.refuse_leader(),
+            Err(FetchError::Log(RaftLogError::Full(error))) => {
+                tracing::error!(%error, "no space for new metadata, trying again");
+                self.fetch_failed();
+                Ok(())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Asks the leader to correct the voters (KIP-853) if they name another address for this node, or
+    /// if this node is to join them by itself. Under kraft.version 0 a voter reports to every
+    /// leader, which needs that for an upgrade.
+    fn check_own_vote(&mut self) {
+        let now = self.clock.monotonic_ms();
+        if now < self.next_vote_check_ms {
+            return;
+        }
+        let correction = match self.engine.voters().kraft_version() {
+            0 => (self.is_controller && self.engine.is_voter() && !self.fetching.has_updated_leader).then_some(Correction::Update),
+            _ => own_vote_correction(self.engine.voters(), self.engine.local(), &self.endpoint, self.auto_join),
+        };
+        let leader = self.engine.leader_id().and_then(|id| self.address_of(id));
+        let (Some(peers), Some(leader)) = (&self.peers, leader) else { return };
+        match correction {
+            Some(Correction::Update) => peers.update_voter(leader, self.engine.epoch()),
+            Some(Correction::Remove(older)) => peers.remove_voter(leader, older),
+            Some(Correction::Add) => peers.add_voter(leader),
+            None => {}
+        }
+        self.next_vote_check_ms = now + VOTE_CHECK_INTERVAL_MS;
+    }
+
+    /// Begins to fetch a snapshot, unless this is under way.
+    pub(super) fn begin_snapshot(&mut self, id: SnapshotId) -> Result<(), QuorumError> {
+        if self.fetching.snapshot.as_ref().is_none_or(|snapshot| snapshot.id != id) {
+            tracing::info!(end_offset = id.end_offset, epoch = id.epoch, "fetching a metadata snapshot from the leader");
+            match self.snapshots.begin(id) {
+                Ok(snapshot) => self.fetching.snapshot = Some(snapshot),
+                Err(error) => return self.give_up_snapshot(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries the snapshot again later if the disk had no space for it. Any other error is fatal.
+    fn give_up_snapshot(&mut self, error: StorageError) -> Result<(), QuorumError> {
+        if !error.is_full() {
+            return Err(error.into());
+        }
+        tracing::error!(%error, "no space for a metadata snapshot, trying again");
+        self.log.note_no_space();
+        self.fetching.snapshot = None;
+        self.fetch_failed();
+        Ok(())
+    }
+
+    fn take_snapshot_part(&mut self, part: Option<SnapshotPart>) -> Result<(), QuorumError> {
+        self.fetching.is_under_way = false;
+        let Some(part) = part else {
+            self.fetching.search.unanswered();
+            self.fetch_failed();
+            return Ok(());
+        };
+        let is_next = |snapshot: &PartialSnapshot| snapshot.id == part.id && snapshot.size_bytes == part.position;
+        if part.leader.error.is_error() || part.content.is_empty() || !self.fetching.snapshot.as_ref().is_some_and(is_next) {
+            // The leader may have deleted the snapshot, and names another one with the next fetch.
+            self.fetching.snapshot = None;
+            self.fetch_failed();
+            return self.hear_from(part.leader);
+        }
+        self.fetching.failures = 0;
+        self.handle(Event::SnapshotPartFetched { epoch: part.leader.epoch })?;
+        let Some(snapshot) = &mut self.fetching.snapshot else { return Ok(()) };
+        if let Err(error) = snapshot.append(&part.content) {
+            return self.give_up_snapshot(error);
+        }
+        if snapshot.size_bytes >= part.size_bytes { self.install_snapshot() } else { Ok(()) }
+    }
+
+    /// Continues from the snapshot that has arrived. The feed notices by itself that the log starts
+    /// later now.
+    fn install_snapshot(&mut self) -> Result<(), QuorumError> {
+        let Some(snapshot) = self.fetching.snapshot.take() else { return Ok(()) };
+        let id = snapshot.id;
+        // A start trusts the newest snapshot, so the file gets its name only after the checks.
+        let content = match snapshot.read() {
+            Ok(content) => content,
+            Err(error) => {
+                tracing::error!(%error, "the leader's metadata snapshot is damaged, fetching it again");
+                self.fetch_failed();
+                return Ok(());
+            }
+        };
+        if self.is_of_other_history(&content)? {
+            return self.refuse_leader();
+        }
+        if let Err(error) = snapshot.finish() {
+            return self.give_up_snapshot(error);
+        }
+        let voters = (content.kraft_version, content.voters.or_else(|| self.static_voters.clone()));
+        let commands = self.engine.install_snapshot(id, voters, &mut self.log, self.clock.monotonic_ms())?;
+        self.note_snapshots()?;
+        self.carry_out(commands)
+    }
+}
+
+fn log_refusal(error: ErrorCode) {
+    match error {
+        ErrorCode::InconsistentClusterId => tracing::error!(
+            "the log directory of this node belongs to another cluster than the quorum; compare cluster.id in {META_PROPERTIES} of both nodes"
+        ),
+        ErrorCode::ClusterAuthorizationFailed => {
+            tracing::error!("the controllers deny this node CLUSTER_ACTION; add its principal, which their log names, to super.users");
+        }
+        // It is being stopped.
+        ErrorCode::BrokerNotAvailable => {}
+        error => tracing::error!(error = error.name(), "another node of the quorum refuses this one"),
+    }
+}
+
+/// Returns what a voter's answer to a fetch in `epoch` says about the leader, if the voter does not
+/// lead this epoch. `asked` is the voter.
+fn news_of_leader(asked: Option<i32>, epoch: i32, answer: &FetchAnswer) -> Option<Event> {
+    match (asked, answer.leader_id) {
+        _ if answer.error != ErrorCode::NotLeaderOrFollower || answer.epoch != epoch => None,
+        (Some(voter_id), None) => Some(Event::NoLeaderKnownTo { voter_id, epoch }),
+        (Some(voter_id), Some(leader_id)) if voter_id == leader_id => Some(Event::LeaderEnded { leader_id, epoch }),
+        _ => None,
+    }
+}
+
+/// What the leader must correct in the voters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Correction {
+    /// This voter listens elsewhere, or the leader does not know its directory.
+    Update,
+    /// This node had another disk when it became a voter.
+    Remove(ReplicaKey),
+    /// This node is to join the voters by itself.
+    Add,
+}
+
+/// Returns what is wrong with the voters for the node `local`, which listens at `endpoint`.
+fn own_vote_correction(voters: &VoterHistory, local: ReplicaKey, endpoint: &VoterEndpoint, auto_join: bool) -> Option<Correction> {
+    let set = voters.latest()?;
+    match set.get(local.id) {
+        Some(voter) if voter.key == local => (!voter.endpoints.contains(endpoint)).then_some(Correction::Update),
+        _ if !auto_join => None,
+        Some(voter) => Some(Correction::Remove(voter.key)),
+        None => Some(Correction::Add),
+    }
+}

@@ -1,0 +1,56 @@
+//! What this node does about a leader that lacks committed metadata. Raft elects no such leader, so
+//! it comes from a mistake: controllers that were formatted again, or whose disks lost what they had
+//! synced. Apache Kafka ends at such a leader, and follows it after the restart.
+//!
+//! Invariant: the log and the snapshots stay as they are.
+
+use std::sync::atomic::Ordering;
+
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_log::raft::snapshot::Snapshot;
+
+use super::QuorumThread;
+use crate::quorum::QuorumError;
+use crate::quorum::recovery::RecoveredMetadata;
+
+impl QuorumThread {
+    /// Leaves the leader, and tells the operator.
+    pub(super) fn refuse_leader(&mut self) -> Result<(), QuorumError> {
+        let (leader, epoch, offset) = (self.engine.leader_id().unwrap_or(-1), self.engine.epoch(), self.engine.committed_offset());
+        tracing::error!(
+            "node {leader} leads the quorum in epoch {epoch} without the metadata that is committed up to offset {offset}, so this node \
+             keeps its log and does not follow it; stop the controllers that were formatted again or restored from a copy, or, to give \
+             up this node's metadata, stop this node and move {} away",
+            self.dir.display()
+        );
+        if self.published_high_watermark == 0 {
+            // The right leader may never reach the high watermark of this one.
+            self.first_image_offset = None;
+        }
+        let commands = self.engine.refuse_leader(self.is_controller, self.clock.monotonic_ms());
+        self.carry_out(commands)?;
+        self.refused_leaders.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns whether a snapshot comes from a cluster that was founded again: it has none of the
+    /// voters that this node knows, and none of its topics. The voters alone prove nothing, because
+    /// all of them may have been replaced while this node was away.
+    pub(super) fn is_of_other_history(&self, snapshot: &Snapshot) -> Result<bool, QuorumError> {
+        let (kraft_version, known) = self.engine.voters().at(self.engine.committed_offset() - 1);
+        let Some(known) = known.filter(|_| kraft_version > 0) else { return Ok(false) };
+        if snapshot.voters.as_ref().is_some_and(|voters| voters.iter().any(|voter| known.contains(voter.key))) {
+            return Ok(false);
+        }
+        let (mut own, newest) = (RecoveredMetadata::new(), self.snapshots.range()?.latest);
+        if let Some(id) = newest {
+            own.load_snapshot(&self.snapshots, id)?;
+        }
+        own.load_log(&self.dir, newest)?;
+        let topics = &own.loader.next().topics;
+        let mut records = snapshot.values.iter().filter_map(|value| MetadataRecord::from_value(value.clone()).ok());
+        let has_own_topic =
+            records.any(|(record, _)| matches!(record, MetadataRecord::Topic(topic) if topics.topic_by_id(topic.topic_id).is_some()));
+        Ok(!topics.is_empty() && !has_own_topic)
+    }
+}

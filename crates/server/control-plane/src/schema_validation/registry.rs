@@ -1,0 +1,89 @@
+//! The registry against which the node of `ottla serve` validates. Such a process has one node, and
+//! no other has a registry.
+
+use std::collections::BTreeMap;
+use std::sync::{LazyLock, OnceLock};
+
+use ottla_controller::schema_validation::FEATURE;
+use ottla_server_common::complaints::Complaints;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::protocol::codec::VersionRange;
+use tracing::warn;
+
+use super::validator::{OpenValidator, Validator};
+use crate::config::schema_validation::{URL, settings};
+
+type Properties = BTreeMap<String, String>;
+
+static VALIDATOR: OnceLock<Box<dyn Validator>> = OnceLock::new();
+/// How to open the registry of `--with schema-registry` once it runs, and the user's settings.
+static FOR_OWN: OnceLock<(OpenValidator, Properties)> = OnceLock::new();
+
+/// Takes the node's properties, before it registers. Their URL counts before a registry of its own.
+pub fn prepare(open: OpenValidator, properties: &Properties, has_own: bool) {
+    let settings = settings(properties);
+    if has_own && !settings.contains_key(URL) {
+        FOR_OWN.get_or_init(|| (open, settings));
+    } else if let Some(validator) = try_open(open, &settings) {
+        VALIDATOR.get_or_init(|| validator);
+    }
+}
+
+/// Logs the warnings that [`prepare`] would for a node without a registry of its own.
+pub fn check(open: OpenValidator, properties: &Properties) {
+    try_open(open, &settings(properties));
+}
+
+/// Takes the settings for the node's own registry, which has started.
+pub fn use_own(own: &Properties) {
+    let Some((open, given)) = FOR_OWN.get().filter(|_| VALIDATOR.get().is_none()) else { return };
+    let mut all = own.clone();
+    for group in [&[".basic.auth.", ".bearer.auth."][..], &[".ssl.truststore."]] {
+        let is_of_group = |name: &String| group.iter().any(|part| name.contains(part));
+        if given.keys().any(is_of_group) {
+            all.retain(|name, _| !is_of_group(name));
+        }
+    }
+    all.extend(given.clone());
+    if let Some(validator) = try_open(*open, &all) {
+        VALIDATOR.get_or_init(|| validator);
+    }
+}
+
+/// A mistake does not stop the node, because files from Confluent have these settings even if no topic
+/// needs them. The node then refuses validation, or the records that need it.
+fn try_open(open: OpenValidator, settings: &Properties) -> Option<Box<dyn Validator>> {
+    if !settings.contains_key(URL) {
+        if !settings.is_empty() {
+            let names: Vec<&str> = settings.keys().map(String::as_str).collect();
+            warn!("these settings have no effect without {URL}: {}", names.join(", "));
+        }
+        return None;
+    }
+    open(settings, complain).map_err(|problem| warn!("this node cannot validate schemas: {problem}")).ok()
+}
+
+/// Logs a warning that producers can cause at will.
+pub fn complain(line: &str) {
+    static COMPLAINTS: LazyLock<(Complaints, SystemClock)> = LazyLock::new(Default::default);
+    let (complaints, clock) = &*COMPLAINTS;
+    match complaints.admit(clock.monotonic_ms()) {
+        Some(0) => warn!("{line}"),
+        Some(silenced) => warn!("{line} ({silenced} warnings of schema validation were left out before this one)"),
+        None => {}
+    }
+}
+
+/// Returns the feature with which the node registers if it has a registry, or is about to.
+pub(crate) fn feature() -> Option<(&'static str, VersionRange)> {
+    (VALIDATOR.get().is_some() || FOR_OWN.get().is_some()).then_some((FEATURE, VersionRange::new(0, 1)))
+}
+
+/// Returns the validator, or why there is none.
+pub fn validator() -> Result<&'static dyn Validator, &'static str> {
+    match (VALIDATOR.get(), FOR_OWN.get()) {
+        (Some(validator), _) => Ok(&**validator),
+        (None, Some(_)) => Err("this broker's schema registry is not ready; see the broker's log"),
+        (None, None) => Err("this broker has no schema registry; restart it with a valid confluent.schema.registry.url"),
+    }
+}

@@ -1,0 +1,54 @@
+//! What a broker needs from code that knows schemas. The executable implements it.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+
+use ottla_controller::schema_validation::Rules;
+use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits};
+use tokio::time::Instant;
+
+/// Returns a validator for a node's settings without connecting, or what is wrong with them. It gives
+/// `warn` its lines for the log.
+pub type OpenValidator = fn(settings: &BTreeMap<String, String>, warn: fn(&str)) -> Result<Box<dyn Validator>, String>;
+
+/// A node's client of its registry.
+pub trait Validator: Send + Sync {
+    fn for_topic(&self, topic: &str, rules: Rules) -> Box<dyn TopicValidator>;
+
+    /// Returns how many ids were looked up, and how many of those lookups have failed.
+    fn lookups(&self) -> (u64, u64);
+}
+
+pub trait TopicValidator: Send + Sync {
+    /// Judges a batch without waiting. It need not notice that the batch is malformed.
+    fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<Verdict, BatchError>;
+}
+
+/// The circumstances of a check.
+#[derive(Clone, Copy)]
+pub struct Attempt {
+    /// When the batch came. No older answer of the registry refuses it.
+    pub arrived: Instant,
+    pub limits: DecompressionLimits,
+    /// The most records that a verdict names.
+    pub max_errors: usize,
+    /// Whether other requests wait for this thread.
+    pub is_brief: bool,
+    /// Whether the verdict may be [`Verdict::Pending`].
+    pub may_wait: bool,
+}
+
+pub enum Verdict {
+    Valid,
+    /// `errors` has the index and the reason of the first of `count` records.
+    Invalid {
+        count: usize,
+        errors: Vec<(i32, String)>,
+    },
+    /// The registry is being asked. Await this, and check again.
+    Pending(Pin<Box<dyn Future<Output = ()> + Send>>),
+    /// Nobody can tell now, for this reason.
+    Unavailable(String),
+    /// The check needs more time than the attempt has.
+    TooLong,
+}

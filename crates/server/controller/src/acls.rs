@@ -1,0 +1,223 @@
+//! Creates, finds and deletes ACLs. Sources: `AclControlManager`, `AclApis`, `AclBindingFilter`.
+//!
+//! Differs: Kafka closes the connection if a request has the code of UNKNOWN, and fails all of a
+//! CreateAcls that has a code for filters, such as ANY. Here that ACL or filter gets
+//! INVALID_REQUEST. Below metadata.version 4.4-IV1 any host is accepted, as in Kafka 4.3 and in
+//! earlier releases of ottla, where Kafka 4.4 refuses networks. Nodes and tools warn of those.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use ottla_log::metadata::image::{AccessControlEntry, AclsImage};
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_security::acl::{Acl, Resource, WILDCARD};
+use ottla_security::internal::Network;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_acls_request::AclCreation;
+use ottla_wire::protocol::messages::create_acls_response::AclCreationResult;
+use ottla_wire::protocol::messages::delete_acls_request::DeleteAclsFilter;
+use ottla_wire::protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
+use ottla_wire::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use ottla_wire::protocol::messages::*;
+
+use super::api_error::ApiError;
+use super::topics::TOO_LARGE;
+use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
+
+/// The most ACLs in one response to DeleteAcls. An ACL is in it once for each filter that matches.
+const MAX_MATCHES: usize = 10 * MAX_RECORDS_PER_OPERATION;
+
+impl Controller {
+    /// Answers CreateAcls. An ACL that exists already is not an error.
+    pub fn create_acls(&mut self, request: &CreateAclsRequest) -> ControllerResult<CreateAclsResponse> {
+        let has_networks = self.metadata_version().has_cidr_acls();
+        let existing = self.image.acls.entries.values();
+        let mut known: HashSet<_> = existing
+            .map(|it| (it.resource_type, &it.resource_name, it.pattern_type, &it.principal, &it.host, it.operation, it.permission_type))
+            .collect();
+        let (mut records, mut results) = (Vec::new(), Vec::new());
+        for it in &request.creations {
+            if let Err(text) = validate(it, has_networks) {
+                results.push(creation_failed(ApiError::new(ErrorCode::InvalidRequest, text)));
+                continue;
+            }
+            let acl =
+                (it.resource_type, &it.resource_name, it.resource_pattern_type, &it.principal, &it.host, it.operation, it.permission_type);
+            if known.insert(acl) {
+                records.push(record(Uuid::random(&mut self.random), it.clone()));
+            }
+            if records.len() > MAX_RECORDS_PER_OPERATION {
+                return ControllerResult::without_records(refuse_creations(request, ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE)));
+            }
+            results.push(AclCreationResult::default());
+        }
+        ControllerResult { records, response: CreateAclsResponse { results, ..Default::default() } }
+    }
+
+    /// Answers DeleteAcls. If the filters match too many ACLs, none is deleted.
+    pub fn delete_acls(&self, request: &DeleteAclsRequest) -> ControllerResult<DeleteAclsResponse> {
+        let (mut doomed, mut filter_results, mut shown) = (BTreeSet::new(), Vec::new(), 0);
+        for filter in &request.filters {
+            if let Err(error) = validate_filter(filter) {
+                filter_results.push(filter_failed(error));
+                continue;
+            }
+            let found: Vec<&AccessControlEntry> = matching(&self.image.acls, filter).collect();
+            doomed.extend(found.iter().map(|entry| entry.id));
+            shown += found.len();
+            if doomed.len() > MAX_RECORDS_PER_OPERATION || shown > MAX_MATCHES {
+                let text = format!("Cannot remove more than {MAX_RECORDS_PER_OPERATION} acls in a single delete operation.");
+                return ControllerResult::without_records(refuse_filters(request, ApiError::new(ErrorCode::InvalidRequest, text)));
+            }
+            let matching_acls = found.into_iter().cloned().map(deleted).collect();
+            filter_results.push(DeleteAclsFilterResult { matching_acls, error_message: None, ..Default::default() });
+        }
+        let records = doomed.into_iter().map(|id| VersionedRecord::new(RemoveAccessControlEntryRecord { id, ..Default::default() }, 0));
+        ControllerResult { records: records.collect(), response: DeleteAclsResponse { filter_results, ..Default::default() } }
+    }
+}
+
+/// Answers DescribeAcls. The resources are sorted by type and name.
+pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> DescribeAclsResponse {
+    let filter = DeleteAclsFilter {
+        resource_type_filter: request.resource_type_filter,
+        resource_name_filter: request.resource_name_filter,
+        pattern_type_filter: request.pattern_type_filter,
+        principal_filter: request.principal_filter,
+        host_filter: request.host_filter,
+        operation: request.operation,
+        permission_type: request.permission_type,
+        ..Default::default()
+    };
+    if let Err(error) = validate_filter(&filter) {
+        return DescribeAclsResponse { error_code: error.code.code(), error_message: error.message, ..Default::default() };
+    }
+    let mut by_pattern: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
+    for entry in matching(acls, &filter).cloned() {
+        let AccessControlEntry { resource_type, resource_name, pattern_type, principal, host, operation, permission_type, .. } = entry;
+        let acl = AclDescription { principal, host, operation, permission_type, ..Default::default() };
+        by_pattern.entry((resource_type, resource_name, pattern_type)).or_default().push(acl);
+    }
+    let resources = by_pattern.into_iter().map(|((resource_type, resource_name, pattern_type), acls)| DescribeAclsResource {
+        resource_type,
+        resource_name,
+        pattern_type,
+        acls,
+        ..Default::default()
+    });
+    DescribeAclsResponse { resources: resources.collect(), ..Default::default() }
+}
+
+/// Returns an entry of the metadata as the authorizer needs it.
+#[doc(hidden)]
+pub fn acl_of(entry: &AccessControlEntry) -> Acl {
+    Acl {
+        resource_type: ResourceType::from_code(entry.resource_type),
+        resource_name: entry.resource_name.clone(),
+        pattern_type: PatternType::from_code(entry.pattern_type),
+        principal: entry.principal.clone(),
+        host: entry.host.clone(),
+        operation: AclOperation::from_code(entry.operation),
+        permission_type: AclPermissionType::from_code(entry.permission_type),
+    }
+}
+
+fn validate(acl: &AclCreation, has_networks: bool) -> Result<(), String> {
+    let (resource_type, pattern_type) = (ResourceType::from_code(acl.resource_type), PatternType::from_code(acl.resource_pattern_type));
+    let (operation, permission_type) = (AclOperation::from_code(acl.operation), AclPermissionType::from_code(acl.permission_type));
+    if resource_type == ResourceType::Cluster && acl.resource_name != Resource::CLUSTER.name {
+        Err(format!("The only valid name for the CLUSTER resource is {}", Resource::CLUSTER.name))
+    } else if acl.resource_name.is_empty() {
+        Err("Invalid empty resource name".to_owned())
+    } else if matches!(resource_type, ResourceType::Unknown | ResourceType::Any) {
+        Err(format!("Invalid resourceType {resource_type}"))
+    } else if !matches!(pattern_type, PatternType::Literal | PatternType::Prefixed) {
+        Err(format!("Invalid patternType {pattern_type}"))
+    } else if matches!(operation, AclOperation::Unknown | AclOperation::Any) {
+        Err(format!("Invalid operation {operation}"))
+    } else if !matches!(permission_type, AclPermissionType::Allow | AclPermissionType::Deny) {
+        Err(format!("Invalid permissionType {permission_type}"))
+    } else if !acl.principal.contains(':') {
+        let reason = "no colon is present separating the principal type from the principal name";
+        Err(format!("Could not parse principal from `{}` ({reason})", acl.principal))
+    } else if has_networks && acl.host.is_empty() {
+        Err("Host pattern cannot be null or empty".to_owned())
+    } else if has_networks && acl.host.contains('/') {
+        Network::parse(&acl.host).map(drop).map_err(|reason| format!("Invalid CIDR notation '{}': {reason}", acl.host))
+    } else {
+        Ok(())
+    }
+}
+
+fn validate_filter(filter: &DeleteAclsFilter) -> Result<(), ApiError> {
+    if ResourceType::from_code(filter.resource_type_filter) == ResourceType::Unknown
+        || PatternType::from_code(filter.pattern_type_filter) == PatternType::Unknown
+    {
+        return Err(ApiError::new(ErrorCode::InvalidRequest, "Unknown patternFilter."));
+    }
+    if AclOperation::from_code(filter.operation) == AclOperation::Unknown
+        || AclPermissionType::from_code(filter.permission_type) == AclPermissionType::Unknown
+    {
+        return Err(ApiError::new(ErrorCode::InvalidRequest, "Unknown entryFilter."));
+    }
+    Ok(())
+}
+
+fn matching<'a>(acls: &'a AclsImage, filter: &DeleteAclsFilter) -> impl Iterator<Item = &'a AccessControlEntry> {
+    acls.entries.values().map(|entry| &**entry).filter(move |entry| {
+        [ResourceType::Any.code(), entry.resource_type].contains(&filter.resource_type_filter)
+            && [AclOperation::Any.code(), entry.operation].contains(&filter.operation)
+            && [AclPermissionType::Any.code(), entry.permission_type].contains(&filter.permission_type)
+            && filter.principal_filter.as_ref().is_none_or(|principal| *principal == entry.principal)
+            && filter.host_filter.as_ref().is_none_or(|host| *host == entry.host)
+            && matches_pattern(filter, entry)
+    })
+}
+
+fn matches_pattern(filter: &DeleteAclsFilter, entry: &AccessControlEntry) -> bool {
+    let (name, pattern) = (filter.resource_name_filter.as_deref(), entry.resource_name.as_str());
+    let has_the_name = name.is_none_or(|name| name == pattern);
+    match (PatternType::from_code(filter.pattern_type_filter), PatternType::from_code(entry.pattern_type)) {
+        (PatternType::Any, _) => has_the_name,
+        (PatternType::Match, PatternType::Prefixed) => name.is_none_or(|name| name.starts_with(pattern)),
+        (PatternType::Match, _) => has_the_name || pattern == WILDCARD,
+        (wanted, found) => wanted == found && has_the_name,
+    }
+}
+
+fn record(id: Uuid, acl: AclCreation) -> VersionedRecord {
+    let AclCreation { resource_type, resource_name, resource_pattern_type, principal, host, operation, permission_type, .. } = acl;
+    let pattern = AccessControlEntryRecord { id, resource_type, resource_name, pattern_type: resource_pattern_type, ..Default::default() };
+    VersionedRecord::new(AccessControlEntryRecord { principal, host, operation, permission_type, ..pattern }, 0)
+}
+
+fn deleted(entry: AccessControlEntry) -> DeleteAclsMatchingAcl {
+    let AccessControlEntry { resource_type, resource_name, pattern_type, principal, host, operation, permission_type, .. } = entry;
+    let success = DeleteAclsMatchingAcl { error_message: None, ..Default::default() };
+    DeleteAclsMatchingAcl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type, ..success }
+}
+
+fn creation_failed(error: ApiError) -> AclCreationResult {
+    AclCreationResult { error_code: error.code.code(), error_message: error.message, ..Default::default() }
+}
+
+fn filter_failed(error: ApiError) -> DeleteAclsFilterResult {
+    DeleteAclsFilterResult { error_code: error.code.code(), error_message: error.message, ..Default::default() }
+}
+
+/// Returns the error of an active controller that has no authorizer.
+#[doc(hidden)]
+pub fn security_disabled() -> ApiError {
+    ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured.")
+}
+
+#[doc(hidden)]
+pub fn refuse_creations(request: &CreateAclsRequest, error: ApiError) -> CreateAclsResponse {
+    CreateAclsResponse { results: vec![creation_failed(error); request.creations.len()], ..Default::default() }
+}
+
+#[doc(hidden)]
+pub fn refuse_filters(request: &DeleteAclsRequest, error: ApiError) -> DeleteAclsResponse {
+    DeleteAclsResponse { filter_results: vec![filter_failed(error); request.filters.len()], ..Default::default() }
+}

@@ -1,0 +1,158 @@
+//! Makes the changes that the balancer (`broker/balancing`) has planned on an earlier image.
+//!
+//! Each change is checked again here, where nothing can come between. So the balancer never overwrites
+//! a person's reassignment or throttle, and begins no move after a pause has been answered. The records
+//! are those of Kafka's requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_balance::Name;
+use ottla_balance::marks::{self, OF_CONTROLLER};
+use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::internal::SharedSort;
+
+use super::api_error::ApiError;
+use super::config_names::BALANCER_CONFIGS;
+use super::configs::{MAX_VALUE_LENGTH, config_record};
+use super::directories::is_cordoned;
+use super::partition_change::{Election, PartitionChange};
+use super::{Controller, ControllerResult};
+
+/// The values of [`BALANCER_CONFIGS`] that are set for the whole cluster.
+pub type StoredSettings = [Option<String>; BALANCER_CONFIGS.len()];
+
+pub fn stored_settings(image: &MetadataImage) -> StoredSettings {
+    let set = image.configs.resource(&ConfigResource::broker_default());
+    BALANCER_CONFIGS.map(|name| set?.get(name).cloned())
+}
+
+/// Returns the replicas from before a partition's reassignment, and those after it.
+pub fn before_and_after(partition: &PartitionRegistration) -> (Vec<i32>, Vec<i32>) {
+    let without = |left_out: &[i32]| partition.replicas.iter().copied().filter(|id| !left_out.contains(id)).collect();
+    (without(&partition.adding_replicas), without(&partition.removing_replicas))
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Throttles {
+    /// The entries that the balancer is to have in each of these lists, by topic and config.
+    pub lists: BTreeMap<(String, &'static str), BTreeSet<String>>,
+    /// By broker and config. `None` removes a rate.
+    pub rates: BTreeMap<(i32, &'static str), Option<String>>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Reassignment {
+    pub name: Name,
+    pub from: Vec<i32>,
+    pub to: Vec<i32>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum BalancerStep {
+    Throttle(Throttles),
+    /// Names each partition at most once. `settings` are those under which the moves were planned.
+    Move {
+        cancel: Vec<Reassignment>,
+        begin: Vec<Reassignment>,
+        elect: Vec<Name>,
+        settings: Box<StoredSettings>,
+    },
+}
+
+/// What a step has left undone.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct BalancerOutcome {
+    /// The topics that have not taken their throttles, and why.
+    pub unthrottled: BTreeMap<String, String>,
+    pub refused: BTreeMap<Name, String>,
+    /// The moves whose partitions or settings have changed since the plan.
+    pub outdated: BTreeSet<Name>,
+}
+
+impl Controller {
+    pub(super) fn balance(&self, step: &BalancerStep) -> ControllerResult<BalancerOutcome> {
+        let (cancel, begin, elect, settings) = match step {
+            BalancerStep::Throttle(throttles) => return self.throttle(throttles),
+            BalancerStep::Move { cancel, begin, elect, settings } => (cancel, begin, elect, settings),
+        };
+        let mut records: Vec<VersionedRecord> = cancel.iter().filter_map(|one| self.cancel_own(one)).collect();
+        let (mut outcome, is_allowed) = (BalancerOutcome::default(), stored_settings(&self.image) == **settings);
+        for one in begin {
+            match is_allowed.then(|| self.begin_own(one)).flatten() {
+                None => _ = outcome.outdated.insert(one.name.clone()),
+                Some(Ok(record)) => records.extend(record),
+                Some(Err(error)) => _ = outcome.refused.insert(one.name.clone(), error.message.unwrap_or_default()),
+            }
+        }
+        // The balancer asks again for an election that has had no effect.
+        elect.iter().for_each(|name| drop(self.elect_leader(&name.topic, name.partition, Election::Preferred, &mut records)));
+        ControllerResult { records, response: outcome }
+    }
+
+    /// Returns `None` if the plan is outdated. A request must name only registered brokers, but here a lost
+    /// replica may stay until a broker is found for it.
+    fn begin_own(&self, Reassignment { name, from, to }: &Reassignment) -> Option<Result<Option<VersionedRecord>, ApiError>> {
+        let topic = self.image.topics.topic(&name.topic)?;
+        let partition = topic.partition(name.partition).filter(|it| it.replicas == *from && !it.is_reassigning() && it.has_leader())?;
+        let is_open = |id: &i32| self.image.cluster.broker(*id).is_some_and(|broker| broker.is_active() && !is_cordoned(broker));
+        if !to.iter().enumerate().all(|(at, id)| !to[..at].contains(id) && (from.contains(id) || is_open(id))) {
+            return None;
+        }
+        let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+        let default_directory = |id: i32| self.default_directory(id);
+        let change = self.change_of(topic, name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
+        Some(self.change_replicas(&name.topic, to, false, change))
+    }
+
+    /// Ends a move without dropping a replica that is in sync for one that is lost. Kafka's cancellation
+    /// drops every new replica, which could refuse writes until the next copy has arrived, and it forgets
+    /// the preferred leader.
+    fn cancel_own(&self, one: &Reassignment) -> Option<VersionedRecord> {
+        let topic = self.image.topics.topic(&one.name.topic)?;
+        let partition = topic.partition(one.name.partition).filter(|it| it.is_reassigning())?;
+        let (mut replicas, target) = before_and_after(partition);
+        replicas.shared_sort_by_key(|id| one.from.iter().position(|other| other == id));
+        let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+        for &new in partition.adding_replicas.iter().filter(|id| partition.isr.contains(id)) {
+            let is_dispensable = |id: i32| !partition.isr.contains(&id) && (!target.contains(&id) || !acceptable(id));
+            let worst = replicas.iter_mut().filter(|id| is_dispensable(**id)).min_by_key(|id| (acceptable(**id), target.contains(id)));
+            worst.into_iter().for_each(|id| *id = new);
+        }
+        let isr: Vec<i32> = partition.isr.iter().copied().filter(|id| replicas.contains(id)).collect();
+        if target != one.to || !isr.iter().any(|id| acceptable(*id)) {
+            return None;
+        }
+        let default_directory = |id: i32| self.default_directory(id);
+        let change = self.change_of(topic, one.name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
+        let (target_removing, target_adding) = (Vec::new(), Vec::new());
+        PartitionChange { election: Election::Online, target_isr: isr, target_replicas: replicas, target_removing, target_adding, ..change }
+            .build()
+    }
+
+    /// A request would validate all configs of a topic again. One that has become invalid must not keep
+    /// its topic from being healed, and no other config depends on these.
+    fn throttle(&self, throttles: &Throttles) -> ControllerResult<BalancerOutcome> {
+        let (mut records, mut outcome) = (Vec::new(), BalancerOutcome::default());
+        for ((name, list), own) in throttles.lists.iter().filter(|((name, _), _)| self.image.topics.topic(name).is_some()) {
+            let topic = ConfigResource::topic(name);
+            let present = self.image.configs.value(&topic, list).unwrap_or_default();
+            let foreign = marks::entries(present).filter(|entry| !marks::is_own(OF_CONTROLLER, entry));
+            let value = foreign.chain(own.iter().map(String::as_str)).collect::<Vec<_>>().join(",");
+            if marks::is_all(present) || value.len() > MAX_VALUE_LENGTH {
+                outcome
+                    .unthrottled
+                    .insert(name.clone(), format!("its {list} is {}", if marks::is_all(present) { "*" } else { "too long" }));
+            } else {
+                records.push(config_record(&topic, list, Some(value).filter(|value| !value.is_empty())));
+            }
+        }
+        for ((id, name), rate) in &throttles.rates {
+            let broker = ConfigResource::broker(*id);
+            if self.image.configs.value(&broker, name).is_none_or(|present| marks::mark(present) == OF_CONTROLLER) {
+                records.push(config_record(&broker, name, rate.clone()));
+            }
+        }
+        ControllerResult { records, response: outcome }
+    }
+}

@@ -1,0 +1,218 @@
+//! Holds configs against the [topic policy](super::topic_policy). It judges the values that topics
+//! end up with, so a deleted config or a lower default of the brokers counts like a lower value.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_log::internal::unapplied::applying_broker;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::metadata::schema::EffectiveConfig;
+use ottla_tiered_storage::records::is_own_topic;
+use ottla_wire::internal::java::trim;
+
+use super::Controller;
+use super::api_error::ApiError;
+use super::config_names::{CLEANUP_POLICY, MIN_ISR, TIERED};
+use super::config_source::DEFAULT;
+
+type Configs = BTreeMap<String, String>;
+
+/// What the policy remembers during one request.
+#[derive(Default)]
+pub(super) struct Accepted {
+    /// The new configs of the earlier resources, which the image does not have yet.
+    configs: BTreeMap<ConfigResource, Configs>,
+    /// The brokers whose configs count. Finding them walks the configs of all topics.
+    brokers: OnceCell<Vec<ConfigResource>>,
+}
+
+static NONE: Configs = Configs::new();
+
+const COMPACTION_LAG: &str = "min.compaction.lag.ms";
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const JUDGED: [&str; 7] = [MIN_ISR, TIMESTAMP_TYPE, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG, TIERED];
+
+/// A change of a config that a rule may forbid.
+enum Risk {
+    MinIsr(usize),
+    /// Records may be deleted sooner. The text says what a protected topic cannot do.
+    Loss(String),
+}
+
+impl Controller {
+    pub(super) fn check_policy_of_new_configs(&self, topic: &str, configs: &Configs, accepted: &Accepted) -> Result<(), ApiError> {
+        if !self.topic_policy.has_min_isr() {
+            return Ok(());
+        }
+        let cluster = self.configs_of(&ConfigResource::broker_default());
+        self.distinct_broker_configs(accepted).into_iter().try_for_each(|broker| {
+            let min_isr = self.schema.effective_topic_value(MIN_ISR, configs, broker, cluster);
+            self.topic_policy.check_min_isr(topic, replicas(min_isr.as_deref().unwrap_or_default()))
+        })
+    }
+
+    /// Checks a change on top of the `accepted` ones, and adds it to them. Two changes can each be
+    /// harmless alone, such as deleting a topic's retention and lowering the default.
+    pub(super) fn accept_by_policy(
+        &self,
+        resource: &ConfigResource,
+        records: &[VersionedRecord],
+        accepted: &mut Accepted,
+    ) -> Result<(), ApiError> {
+        if !self.topic_policy.has_rules_for_configs() {
+            return Ok(());
+        }
+        let mut after = self.configs_of(resource).clone();
+        for record in records {
+            let MetadataRecord::Config(record) = &record.record else { continue };
+            match &record.value {
+                Some(value) => after.insert(record.name.clone(), value.clone()),
+                None => after.remove(&record.name),
+            };
+        }
+        self.check_policy_of_change(resource, &after, accepted)?;
+        accepted.configs.insert(resource.clone(), after);
+        Ok(())
+    }
+
+    fn accepted_configs<'a>(&'a self, accepted: &'a Accepted, resource: &ConfigResource) -> &'a Configs {
+        accepted.configs.get(resource).unwrap_or_else(|| self.configs_of(resource))
+    }
+
+    fn check_policy_of_change(&self, resource: &ConfigResource, after: &Configs, accepted: &Accepted) -> Result<(), ApiError> {
+        let none = &NONE;
+        let before = self.configs_of(resource);
+        let cluster = self.accepted_configs(accepted, &ConfigResource::broker_default());
+        let brokers = || self.distinct_broker_configs(accepted).into_iter();
+        match resource.type_ {
+            ConfigResourceType::Topic => brokers()
+                .flat_map(|broker| self.risks([before, broker, cluster], [after, broker, cluster]))
+                .try_for_each(|(config, risk)| self.check_risk(&resource.name, &config, &risk)),
+            ConfigResourceType::Broker if resource.name.is_empty() => {
+                brokers().try_for_each(|broker| self.check_defaults(accepted, self.risks([none, broker, before], [none, broker, after])))
+            }
+            ConfigResourceType::Broker if broker_id(resource).is_some() => {
+                self.check_defaults(accepted, self.risks([none, before, cluster], [none, after, cluster]))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the brokers of a reassignment or of new partitions, which may have lower defaults.
+    pub(super) fn check_policy_of_brokers(&self, topic: &str, current: &[i32], wanted: &[i32]) -> Result<(), ApiError> {
+        if !self.topic_policy.has_rules_for_configs() {
+            return Ok(());
+        }
+        let (own, cluster) = (self.configs_of(&ConfigResource::topic(topic)), self.configs_of(&ConfigResource::broker_default()));
+        for &id in wanted.iter().filter(|id| !current.contains(id)) {
+            let after = self.configs_of(&ConfigResource::broker(id));
+            for before in current.iter().map(|&id| self.configs_of(&ConfigResource::broker(id))).filter(|before| *before != after) {
+                for (config, risk) in self.risks([own, before, cluster], [own, after, cluster]) {
+                    self.check_risk(topic, &config, &risk).map_err(|refusal| refusal.with_advice(&advice_for_move(id, &config)))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the own dynamic configs of each broker that has or may get replicas. A new broker has
+    /// none, and those of an unregistered one apply again when it comes back to its replicas.
+    fn distinct_broker_configs<'a>(&'a self, accepted: &'a Accepted) -> BTreeSet<&'a Configs> {
+        let has_replicas = |id: i32| self.image.topics.iter().any(|topic| topic.partitions.values().any(|it| it.replicas.contains(&id)));
+        let counts = |it: &&ConfigResource| broker_id(it).is_some_and(|id| self.image.cluster.broker(id).is_some() || has_replicas(id));
+        let stored = accepted.brokers.get_or_init(|| self.image.configs.iter().map(|it| it.0).filter(counts).cloned().collect());
+        let mut distinct = BTreeSet::from([&NONE]);
+        let changed = accepted.configs.keys().filter(|it| broker_id(it).is_some());
+        distinct.extend(stored.iter().chain(changed).map(|it| self.accepted_configs(accepted, it)));
+        distinct
+    }
+
+    /// Checks new defaults for each topic that has no value of its own.
+    fn check_defaults(&self, accepted: &Accepted, risks: Vec<(String, Risk)>) -> Result<(), ApiError> {
+        for (config, risk) in risks {
+            for topic in self.image.topics.iter() {
+                if !self.accepted_configs(accepted, &ConfigResource::topic(&topic.name)).contains_key(&config) {
+                    self.check_risk(&topic.name, &config, &risk)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_risk(&self, topic: &str, config: &str, risk: &Risk) -> Result<(), ApiError> {
+        match risk {
+            // No record of tiering's topics depends on its time.
+            _ if [COMPACTION_LAG, TIMESTAMP_TYPE].contains(&config) && is_own_topic(topic) => Ok(()),
+            Risk::MinIsr(min_isr) => self.topic_policy.check_min_isr(topic, *min_isr),
+            Risk::Loss(consequence) => self.topic_policy.check_loss(topic, consequence),
+        }
+    }
+
+    /// Compares the configs of a topic, a broker and the cluster before and after a change.
+    fn risks(&self, before: [&Configs; 3], after: [&Configs; 3]) -> Vec<(String, Risk)> {
+        let judged = |[topic, broker, cluster]: [&Configs; 3]| {
+            self.schema.effective_topic_configs(topic, broker, cluster).into_iter().filter(|config| JUDGED.contains(&config.name.as_str()))
+        };
+        judged(before).zip(judged(after)).filter_map(|(before, after)| self.risk(&before, &after).map(|risk| (after.name, risk))).collect()
+    }
+
+    fn risk(&self, before: &EffectiveConfig, after: &EffectiveConfig) -> Option<Risk> {
+        if before.value == after.value && before.source == after.source {
+            return None;
+        }
+        let name = after.name.as_str();
+        let [old, new] = [before, after].map(|config| trim(config.value.as_deref().unwrap_or_default()));
+        if name == TIERED {
+            let is_switched_off = old.eq_ignore_ascii_case("true") && !new.eq_ignore_ascii_case("true");
+            return is_switched_off.then(|| Risk::Loss("its remote records cannot be deleted by switching tiering off".to_owned()));
+        }
+        // The brokers' files may have a default that a separate controller's file lacks.
+        let is_unknown = |config: &EffectiveConfig| config.source == DEFAULT && self.image.cluster.broker(self.node_id).is_none();
+        // An old value that only brokers can resolve, such as `${env:NAME}`, may be the highest.
+        if name == MIN_ISR {
+            return (is_unknown(before) || replicas(new) < old.parse().unwrap_or(usize::MAX)).then(|| Risk::MinIsr(replicas(new)));
+        }
+        let is_added = |policy: &str| !policy.is_empty() && old.split(',').all(|had| trim(had) != policy);
+        let (keeps_all, keeps_less) = match name {
+            CLEANUP_POLICY => (new.is_empty(), new.split(',').map(trim).any(is_added)),
+            // Retention would count from the producers' timestamps, which may be old. A reference or a
+            // misspelt type may stand for either.
+            TIMESTAMP_TYPE => (new == "LogAppendTime", new != "LogAppendTime" && old != "CreateTime"),
+            _ => (limit(new) == Some(u64::MAX), limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX)),
+        };
+        if is_unknown(after) || (is_unknown(before) && !keeps_all) {
+            let prefix = if name == COMPACTION_LAG { "log.cleaner" } else { "log" };
+            return Some(Risk::Loss(format!(
+                "its {name} cannot change until the controllers' properties have the brokers' {prefix}.{name}"
+            )));
+        }
+        let old = if old.is_empty() { "an empty list" } else { old };
+        keeps_less.then(|| Risk::Loss(format!("its {name} cannot change from {old} to {new}")))
+    }
+}
+
+/// A topic's value is judged for every broker, so only one that keeps all records is sure to pass.
+fn advice_for_move(broker: i32, config: &str) -> String {
+    let advice = format!("Broker {broker} has that default; set {config} on the topic first.");
+    let keeps_all = match config {
+        CLEANUP_POLICY => "an empty list",
+        "retention.ms" | "retention.bytes" => "-1",
+        COMPACTION_LAG => "9223372036854775807 with as high a max.compaction.lag.ms",
+        _ => return advice,
+    };
+    format!("{advice} If its present value is refused, {keeps_all} is accepted, but cannot be undone.")
+}
+
+fn broker_id(resource: &ConfigResource) -> Option<i32> {
+    applying_broker(&resource.name).filter(|_| resource.type_ == ConfigResourceType::Broker)
+}
+
+fn replicas(min_isr: &str) -> usize {
+    trim(min_isr).parse().unwrap_or(1)
+}
+
+/// A negative retention is unlimited, and so is the highest.
+fn limit(retention: &str) -> Option<u64> {
+    retention.parse::<i64>().ok().map(|limit| u64::try_from(limit).ok().filter(|_| limit < i64::MAX).unwrap_or(u64::MAX))
+}

@@ -1,0 +1,367 @@
+//! Dynamic configs of topics, brokers, groups and client metrics.
+//!
+//! Sources: Kafka's `ConfigurationControlManager` for the rules, and `ControllerApis` for
+//! duplicates and unknown types.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_log::internal::unapplied::is_reference;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_wire::common::topic_name;
+use ottla_wire::internal::{Collect, validation_configs};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+
+use super::api_error::{ApiError, error_of};
+use super::config_names::{MIN_ISR, TIERS_NEW_TOPICS};
+use super::config_policy::Accepted;
+use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
+
+const DEAD_LETTER_QUEUE: &str = "errors.deadletterqueue.topic.name";
+const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+
+/// The largest length of a config's value, in UTF-16 units, as Java counts.
+pub(super) const MAX_VALUE_LENGTH: usize = i16::MAX as usize;
+
+/// How IncrementalAlterConfigs changes a config.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum AlterOperation {
+    Set,
+    Delete,
+    Append,
+    Subtract,
+}
+
+impl AlterOperation {
+    fn from_code(code: i8) -> Option<AlterOperation> {
+        match code {
+            0 => Some(AlterOperation::Set),
+            1 => Some(AlterOperation::Delete),
+            2 => Some(AlterOperation::Append),
+            3 => Some(AlterOperation::Subtract),
+            _ => None,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            AlterOperation::Set => "SET",
+            AlterOperation::Delete => "DELETE",
+            AlterOperation::Append => "APPEND",
+            AlterOperation::Subtract => "SUBTRACT",
+        }
+    }
+}
+
+/// The result for one resource. AlterConfigs and IncrementalAlterConfigs have responses of the same
+/// form.
+struct ResourceResult {
+    type_: i8,
+    name: String,
+    error: ApiError,
+}
+
+impl Controller {
+    /// Answers AlterConfigs: replaces all configs of each resource by those in the request.
+    pub fn alter_configs(&mut self, request: &AlterConfigsRequest) -> ControllerResult<AlterConfigsResponse> {
+        let resources = request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.as_str(), resource));
+        let (records, results) = self.alter(resources, |controller, resource, wanted| {
+            let configs = wanted.configs.iter().map(|config| (config.name.clone(), config.value.clone())).collect_map();
+            controller.replace_configs(resource, &configs)
+        });
+        let responses = results.into_iter().map(|result| alter_configs_response::AlterConfigsResourceResponse {
+            error_code: result.error.code.code(),
+            error_message: result.error.message,
+            resource_type: result.type_,
+            resource_name: result.name,
+            ..Default::default()
+        });
+        let response = AlterConfigsResponse { responses: responses.collect(), ..Default::default() };
+        ControllerResult { records: if request.validate_only { Vec::new() } else { records }, response }
+    }
+
+    /// Answers IncrementalAlterConfigs.
+    pub fn incremental_alter_configs(
+        &mut self,
+        request: &IncrementalAlterConfigsRequest,
+    ) -> ControllerResult<IncrementalAlterConfigsResponse> {
+        let resources = request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.as_str(), resource));
+        let (records, results) = self.alter(resources, |controller, resource, wanted| {
+            // If a request changes a config several times, the last change counts.
+            let mut changes = BTreeMap::new();
+            for config in &wanted.configs {
+                let Some(operation) = AlterOperation::from_code(config.config_operation) else {
+                    let text = format!("Unknown operation type {}", config.config_operation);
+                    return Err(ApiError::new(ErrorCode::InvalidRequest, text));
+                };
+                changes.insert(config.name.as_str(), (operation, config.value.as_deref()));
+            }
+            controller.change_configs(resource, &changes)
+        });
+        let responses = results.into_iter().map(|result| incremental_alter_configs_response::AlterConfigsResourceResponse {
+            error_code: result.error.code.code(),
+            error_message: result.error.message,
+            resource_type: result.type_,
+            resource_name: result.name,
+            ..Default::default()
+        });
+        let response = IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() };
+        ControllerResult { records: if request.validate_only { Vec::new() } else { records }, response }
+    }
+
+    /// Does the work that both requests have in common: refuses unknown types and duplicates, and
+    /// makes either all changes of a resource or none.
+    fn alter<'a, T: 'a>(
+        &self,
+        resources: impl Iterator<Item = (i8, &'a str, &'a T)>,
+        change: impl Fn(&Controller, &ConfigResource, &'a T) -> Result<Vec<VersionedRecord>, ApiError>,
+    ) -> (Vec<VersionedRecord>, Vec<ResourceResult>) {
+        let (mut results, mut wanted, mut duplicates) = (Vec::new(), Vec::<(ConfigResource, &T)>::new(), BTreeSet::new());
+        for (type_, name, resource) in resources {
+            let known = ConfigResourceType::from_code(type_).filter(|type_| *type_ != ConfigResourceType::BrokerLogger);
+            let Some(known) = known else {
+                let error = ApiError::new(ErrorCode::UnsupportedVersion, format!("Unknown resource type {type_}."));
+                results.push(ResourceResult { type_, name: name.to_owned(), error });
+                continue;
+            };
+            let key = ConfigResource { type_: known, name: name.to_owned() };
+            if duplicates.contains(&key) {
+                continue;
+            }
+            let before = wanted.len();
+            wanted.retain(|(other, _)| *other != key);
+            if wanted.len() < before {
+                let error = ApiError::new(ErrorCode::InvalidRequest, "Duplicate resource.");
+                results.push(ResourceResult { type_, name: name.to_owned(), error });
+                duplicates.insert(key);
+            } else {
+                wanted.push((key, resource));
+            }
+        }
+        let (mut records, mut accepted) = (Vec::new(), Accepted::default());
+        for (resource, wanted) in wanted {
+            let changed = change(self, &resource, wanted).and_then(|changed| {
+                if records.len() + changed.len() > MAX_RECORDS_PER_OPERATION {
+                    return Err(ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE));
+                }
+                self.accept_by_policy(&resource, &changed, &mut accepted)?;
+                records.extend(changed);
+                Ok(())
+            });
+            results.push(ResourceResult { type_: resource.type_.code(), name: resource.name, error: error_of(changed) });
+        }
+        let clearing = self.clear_elr_records(&records);
+        records.extend(clearing);
+        (self.with_backups(records), results)
+    }
+
+    /// Returns the records that set the configs of a topic that is being created.
+    pub(super) fn new_topic_config_records(
+        &self,
+        resource: &ConfigResource,
+        configs: &BTreeMap<String, String>,
+    ) -> Result<Vec<VersionedRecord>, ApiError> {
+        if configs.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut records: Vec<VersionedRecord> =
+            configs.iter().map(|(name, value)| config_record(resource, name, Some(value.clone()))).collect();
+        self.validate_changes(resource, &records, true)?;
+        let clearing = self.clear_elr_records(&records);
+        records.extend(clearing);
+        Ok(records)
+    }
+
+    fn change_configs(
+        &self,
+        resource: &ConfigResource,
+        changes: &BTreeMap<&str, (AlterOperation, Option<&str>)>,
+    ) -> Result<Vec<VersionedRecord>, ApiError> {
+        let current = self.configs_of(resource);
+        let mut records = Vec::new();
+        for (&name, &(operation, value)) in changes {
+            let current_value = current.get(name);
+            let new_value = match operation {
+                AlterOperation::Set => value.map(str::to_owned),
+                AlterOperation::Delete => None,
+                AlterOperation::Append | AlterOperation::Subtract => {
+                    if !self.schema.is_list(resource.type_, name) {
+                        let text = format!("Can't {} to key {name} because its type is not LIST.", operation.name());
+                        return Err(ApiError::new(ErrorCode::InvalidConfig, text));
+                    }
+                    let base = current_value.cloned().or_else(|| self.schema.default_value(resource.type_, name));
+                    Some(change_list(base.as_deref().unwrap_or_default(), operation, value.unwrap_or_default()))
+                }
+            };
+            if changes_anything(resource, name, current_value, new_value.as_ref()) {
+                records.push(config_record(resource, name, new_value));
+            }
+        }
+        self.validate_changes(resource, &records, false)?;
+        Ok(records)
+    }
+
+    fn replace_configs(
+        &self,
+        resource: &ConfigResource,
+        wanted: &BTreeMap<String, Option<String>>,
+    ) -> Result<Vec<VersionedRecord>, ApiError> {
+        let current = self.configs_of(resource);
+        let set = wanted.iter().filter(|(name, value)| changes_anything(resource, name, current.get(*name), value.as_ref()));
+        let mut records: Vec<VersionedRecord> = set.map(|(name, value)| config_record(resource, name, value.clone())).collect();
+        let unset = current.keys().filter(|name| !wanted.contains_key(*name));
+        records.extend(unset.map(|name| config_record(resource, name, None)));
+        self.validate_changes(resource, &records, false)?;
+        Ok(records)
+    }
+
+    fn validate_changes(&self, resource: &ConfigResource, records: &[VersionedRecord], is_new: bool) -> Result<(), ApiError> {
+        let existing = self.configs_of(resource);
+        let mut configs: BTreeMap<String, Option<String>> =
+            existing.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect_map();
+        for record in records {
+            let MetadataRecord::Config(record) = &record.record else { continue };
+            if record.name == MIN_ISR && resource.type_ == ConfigResourceType::Broker && self.elr_enabled() {
+                let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidConfig, text));
+                if !resource.name.is_empty() {
+                    return invalid("Broker-level min.insync.replicas cannot be altered while ELR is enabled.");
+                }
+                if record.value.is_none() {
+                    return invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.");
+                }
+            }
+            if record.name == TIERS_NEW_TOPICS
+                && resource.type_ == ConfigResourceType::Broker
+                && record.value.as_ref().is_some_and(|value| is_reference(value) && existing.get(&record.name) != Some(value))
+            {
+                let text = format!("{} needs a plain value, because the controller resolves no reference.", record.name);
+                return Err(ApiError::new(ErrorCode::InvalidConfig, text));
+            }
+            if record.name == CORDONED_LOG_DIRS
+                && resource.type_ == ConfigResourceType::Broker
+                && !self.metadata_version().has_cordoned_directories()
+            {
+                let text = "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= 4.3-IV0";
+                return Err(ApiError::new(ErrorCode::InvalidConfig, text));
+            }
+            match &record.value {
+                Some(value) if value.encode_utf16().count() > MAX_VALUE_LENGTH => {
+                    let text = format!(
+                        "The configuration value cannot be added because it exceeds the maximum value size of {MAX_VALUE_LENGTH} bytes."
+                    );
+                    return Err(ApiError::new(ErrorCode::InvalidConfig, text));
+                }
+                Some(value) => configs.insert(record.name.clone(), Some(value.clone())),
+                None => configs.remove(&record.name),
+            };
+        }
+        self.schema.validate(resource, &configs, existing)?;
+        if resource.type_ == ConfigResourceType::Group
+            && let Some(Some(queue)) = configs.get(DEAD_LETTER_QUEUE)
+            && existing.get(DEAD_LETTER_QUEUE) != Some(queue)
+        {
+            self.check_dead_letter_queue(queue.trim()).map_err(|text| ApiError::new(ErrorCode::InvalidConfig, text))?;
+        }
+        if resource.type_ == ConfigResourceType::Topic {
+            let set = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect_map();
+            self.check_schema_validation(&resource.name, &set, existing)?;
+        }
+        if is_new { Ok(()) } else { self.validate_existence(resource) }
+    }
+
+    /// Refuses a queue that would get no records. Differs: Kafka accepts it and discards them.
+    fn check_dead_letter_queue(&self, queue: &str) -> Result<(), String> {
+        if queue.is_empty() {
+            return Ok(());
+        }
+        topic_name::validate(queue).map_err(|problem| format!("{DEAD_LETTER_QUEUE}: {problem}"))?;
+        match self.image.features.level("share.version") {
+            2.. => Ok(()),
+            level => Err(format!(
+                "{DEAD_LETTER_QUEUE} needs share.version 2, but the cluster has {level}. \
+                 Raise it with: kafka-features upgrade --feature share.version=2"
+            )),
+        }
+    }
+
+    /// Checks that the resource exists whose configs will change.
+    fn validate_existence(&self, resource: &ConfigResource) -> Result<(), ApiError> {
+        match resource.type_ {
+            ConfigResourceType::Topic if self.image.topics.topic(&resource.name).is_none() => {
+                let text = format!("The topic '{}' does not exist.", resource.name);
+                Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, text))
+            }
+            ConfigResourceType::Broker if !resource.name.is_empty() => {
+                let known = |id: i32| self.image.cluster.broker(id).is_some() || self.image.cluster.controllers.contains_key(&id);
+                match resource.name.parse() {
+                    Ok(id) if known(id) => Ok(()),
+                    Ok(id) => Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, format!("No node with id {id} found."))),
+                    Err(_) => Err(ApiError::new(ErrorCode::InvalidRequest, format!("Invalid broker name {}", resource.name))),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the records that clear the eligible leader replicas of topics whose
+    /// `min.insync.replicas` changes, because these replicas were chosen with the old minimum.
+    fn clear_elr_records(&self, records: &[VersionedRecord]) -> Vec<VersionedRecord> {
+        if !self.elr_enabled() {
+            return Vec::new();
+        }
+        let changes = records.iter().filter_map(|record| match &record.record {
+            MetadataRecord::Config(record) if record.name == MIN_ISR => Some(record),
+            _ => None,
+        });
+        let clearing = changes.map(|record| match record.resource_type {
+            type_ if type_ == ConfigResourceType::Topic.code() => record.resource_name.clone(),
+            _ => String::new(),
+        });
+        clearing.map(|topic_name| VersionedRecord::new(ClearElrRecord { topic_name, ..Default::default() }, 0)).collect()
+    }
+}
+
+/// Returns whether a new value requires a record. For brokers even the same value does, because
+/// they then reload files and keystores (KAFKA-14136). So does that of schema validation, because
+/// brokers may have one that an older ottla set without a backup, and that this controller has lost.
+fn changes_anything(resource: &ConfigResource, name: &str, current: Option<&String>, new: Option<&String>) -> bool {
+    resource.type_ == ConfigResourceType::Broker || current != new || validation_configs::contains(name)
+}
+
+pub(super) fn config_record(resource: &ConfigResource, name: &str, value: Option<String>) -> VersionedRecord {
+    let record = ConfigRecord {
+        resource_type: resource.type_.code(),
+        resource_name: resource.name.clone(),
+        name: name.to_owned(),
+        value,
+        ..Default::default()
+    };
+    VersionedRecord::new(record, 0)
+}
+
+/// Returns the list with missing values added, or with values removed.
+fn change_list(list: &str, operation: AlterOperation, values: &str) -> String {
+    let mut items: Vec<&str> = list.split(',').filter(|item| !item.is_empty()).collect();
+    for value in values.split(',') {
+        let position = items.iter().position(|item| *item == value);
+        match (operation, position) {
+            (AlterOperation::Append, None) => items.push(value),
+            (AlterOperation::Subtract, Some(position)) => drop(items.remove(position)),
+            _ => {}
+        }
+    }
+    items.join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_grow_and_shrink_without_repetition() {
+        assert_eq!(change_list("", AlterOperation::Append, "a"), "a");
+        assert_eq!(change_list("a", AlterOperation::Append, "b,a"), "a,b");
+        assert_eq!(change_list("a,b", AlterOperation::Subtract, "a,c"), "b");
+    }
+}

@@ -1,0 +1,114 @@
+//! The line in the node's log for a decision of the controller: what its records do, and why.
+//!
+//! The line is made from the records, so no operation can forget it, and it says what was done
+//! instead of what was asked for. The driver writes it when the records are committed.
+//!
+//! Invariant: a decision is one line of bounded length, however many partitions it changes.
+
+mod deeds;
+
+#[cfg(test)]
+pub(super) use self::deeds::WORDS;
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
+
+use self::deeds::{Deed, Deeds};
+use super::Controller;
+use super::operation::{Operation, PeriodicTask};
+
+/// A decision that waits for its commit.
+#[derive(Debug)]
+pub struct Decision {
+    pub(super) text: String,
+    pub(super) cause: String,
+    /// The number of partitions that it creates, changes or deletes.
+    pub(super) partitions: usize,
+    pub(super) is_warning: bool,
+}
+
+impl Decision {
+    /// Describes the records of an operation, which `controller` has not replayed yet. Returns
+    /// `None` for bookkeeping, such as a block of producer ids.
+    pub fn of(controller: &Controller, operation: &Operation, records: &[VersionedRecord]) -> Option<Decision> {
+        let deeds = Deeds::of(&controller.image, records, matches!(operation, Operation::AlterPartition(_)))?;
+        let is_stopping = matches!(operation, Operation::BrokerHeartbeat(request) if request.want_shut_down);
+        // The partitions of the only broker lose their leader whenever it stops.
+        let has_others = controller.image.cluster.brokers.len() > 1;
+        let is_warning = deeds.has(Deed::FailedDirectory)
+            || (deeds.has(Deed::Fenced) && !is_stopping)
+            || (has_others && (deeds.has(Deed::Offline) || deeds.has(Deed::ElectedUnclean)));
+        Some(Decision { text: deeds.text(), cause: cause(controller, operation, &deeds), partitions: deeds.partitions, is_warning })
+    }
+
+    /// Describes the [first records](Controller::activation_records) of a controller.
+    pub fn of_activation(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
+        let deeds = Deeds::of(&controller.image, records, false)?;
+        let cause = "the cluster begins as it was formatted".to_owned();
+        Some(Decision { text: deeds.text(), cause, partitions: deeds.partitions, is_warning: false })
+    }
+
+    /// Describes the [elections](Controller::missed_elections) that a new controller makes up for.
+    pub fn of_missed_elections(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
+        let cause = "the previous controller ended before it had elected them".to_owned();
+        Decision::of_activation(controller, records).map(|decision| Decision { cause, ..decision })
+    }
+
+    /// Describes the configs that a new controller [restores](Controller::reconcile_backups).
+    pub fn of_restored_configs(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
+        let cause = "only their backup was left, because Apache Kafka or an older ottla dropped or deleted these configs".to_owned();
+        Decision::of_activation(controller, records).map(|decision| Decision { cause, ..decision })
+    }
+
+    /// Writes the line. `offset` is that of the first record in the metadata log.
+    pub fn log(&self, offset: i64) {
+        let (cause, partitions) = (self.cause.as_str(), self.partitions);
+        if self.is_warning {
+            tracing::warn!(cause, partitions, offset, "{}", self.text);
+        } else {
+            tracing::info!(cause, partitions, offset, "{}", self.text);
+        }
+    }
+}
+
+fn cause(controller: &Controller, operation: &Operation, deeds: &Deeds) -> String {
+    let cause = match operation {
+        Operation::AlterPartition(request) => return format!("their leader, broker {}, reported who keeps up", request.broker_id),
+        Operation::AssignReplicasToDirs(request) => return format!("broker {} reported where its replicas are", request.broker_id),
+        Operation::Balance(_) => "the balancer (balancer.mode)",
+        Operation::BrokerHeartbeat(request) => cause_in_heartbeat(request, deeds),
+        Operation::BrokerRegistration(request) => cause_of_registration(controller, request),
+        Operation::ControllerRegistration(_) => "the controller has started or taken over",
+        Operation::EndSession(_) => "the broker's process has ended",
+        Operation::Periodic(PeriodicTask::FenceStaleBroker) => {
+            return format!("no heartbeat for {} ms (broker.session.timeout.ms)", controller.sessions.timeout_ms());
+        }
+        Operation::Periodic(PeriodicTask::BalanceLeaders) => "the preferred replicas are in sync (auto.leader.rebalance.enable)",
+        Operation::Periodic(PeriodicTask::ElectUncleanLeaders) => "no replica in sync is alive (unclean.leader.election.enable)",
+        Operation::SweepTokens(_) => "the tokens have expired",
+        requested => return format!("the request {}", requested.name()),
+    };
+    cause.to_owned()
+}
+
+fn cause_in_heartbeat(request: &BrokerHeartbeatRequest, deeds: &Deeds) -> &'static str {
+    if request.want_shut_down {
+        "the broker is stopping"
+    } else if deeds.has(Deed::Fenced) {
+        "the broker asked to be fenced"
+    } else if deeds.has(Deed::Unfenced) {
+        "the broker sends heartbeats and has read the metadata"
+    } else if deeds.has(Deed::Cordoned) || deeds.has(Deed::Uncordoned) {
+        "the broker reported its cordoned.log.dirs"
+    } else {
+        "the broker reported a failed log directory"
+    }
+}
+
+fn cause_of_registration(controller: &Controller, request: &BrokerRegistrationRequest) -> &'static str {
+    match controller.image.cluster.broker(request.broker_id) {
+        None => "the broker is new",
+        Some(known) if known.incarnation_id == request.incarnation_id => "the same process registered again",
+        Some(known) if known.epoch == request.previous_broker_epoch => "the broker has started after a clean stop",
+        Some(_) => "the broker has started after an unclean stop",
+    }
+}

@@ -1,0 +1,335 @@
+//! Sums up what records do to an image: each kind of deed with its count and its first examples.
+//!
+//! Invariant: no password, key or salt gets into the text, nor the value of an unknown config.
+
+use std::collections::BTreeMap;
+use std::fmt::Arguments;
+
+use ottla_log::metadata::config;
+use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
+use ottla_log::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
+use ottla_wire::common::scram::Mechanism;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
+use ottla_wire::protocol::messages::{BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, PartitionChangeRecord};
+
+use crate::config_names::BALANCER_CONFIGS;
+use crate::validation_backup;
+
+/// How many partitions a deed names.
+const NAMED_PARTITIONS: usize = 3;
+/// How many topics, configs, ACLs and the like a deed names.
+const NAMED_OTHERS: usize = 20;
+/// An example is cut after this many bytes. A list of throttled replicas can have megabytes.
+const MAX_EXAMPLE_BYTES: usize = 300;
+
+macro_rules! deeds {
+    ($($name:ident $words:literal,)*) => {
+        /// What a record can do, in the order in which a line says it. Those from `BeganMove` on
+        /// are done to partitions.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(super) enum Deed {
+            $($name,)*
+        }
+
+        /// The words for each [`Deed`].
+        pub(crate) const WORDS: &[&str] = &[$($words,)*];
+    };
+}
+
+deeds! {
+    RegisteredController "registered controller",
+    UnregisteredController "unregistered controller",
+    Registered "registered broker",
+    Unfenced "unfenced broker",
+    BeganShutdown "began the controlled shutdown of broker",
+    Fenced "fenced broker",
+    Unregistered "unregistered broker",
+    FailedDirectory "gave up the log directory",
+    Cordoned "cordoned the log directory",
+    Uncordoned "reopened the log directory",
+    CreatedTopic "created topic",
+    GrewTopic "grew topic",
+    DeletedTopic "deleted topic",
+    ChangedFeature "changed the feature",
+    SetConfig "set the config",
+    RemovedConfig "removed the config",
+    ClearedElr "cleared the eligible leader replicas of",
+    SetQuota "set the quota",
+    RemovedQuota "removed the quota",
+    CreatedAcl "created the ACL",
+    DeletedAcl "deleted the ACL",
+    SetPassword "set the password of",
+    RemovedPassword "removed the password of",
+    IssuedToken "issued the delegation token",
+    ChangedToken "changed the expiry of the delegation token",
+    RemovedToken "removed the delegation token",
+    BeganMove "began to move",
+    CancelledMove "cancelled the move of",
+    FinishedMove "finished the move of",
+    Offline "found no leader for",
+    ElectedUnclean "elected an unclean leader for",
+    Elected "elected a leader for",
+    ShrankIsr "shrank the ISR of",
+    ExpandedIsr "expanded the ISR of",
+}
+
+#[derive(Default)]
+struct Tally {
+    count: usize,
+    examples: Vec<String>,
+}
+
+/// All that the records of one decision do.
+#[derive(Default)]
+pub(super) struct Deeds {
+    tallies: BTreeMap<Deed, Tally>,
+    /// The number of partitions that are created, changed or deleted.
+    pub(super) partitions: usize,
+}
+
+impl Deeds {
+    /// Returns `None` if the records do nothing that is worth a line. `is_from_leader` says that
+    /// their ISRs come from the partitions' leaders, so that even a new member has all records.
+    pub(super) fn of(image: &MetadataImage, records: &[VersionedRecord], is_from_leader: bool) -> Option<Deeds> {
+        let mut deeds = Deeds::default();
+        // The number of new partitions of each topic, and their replication factor.
+        let mut added: BTreeMap<Uuid, (usize, usize)> = BTreeMap::new();
+        for record in records {
+            match &record.record {
+                MetadataRecord::Partition(partition) => added.entry(partition.topic_id).or_insert((0, partition.replicas.len())).0 += 1,
+                MetadataRecord::PartitionChange(change) => deeds.change_partition(image, change, is_from_leader),
+                other => deeds.take(image, other),
+            }
+        }
+        for record in records {
+            if let MetadataRecord::Topic(topic) = &record.record {
+                let (count, replicas) = added.get(&topic.topic_id).copied().unwrap_or_default();
+                let (name, count) = (&topic.name, partitions(count));
+                deeds.add(Deed::CreatedTopic, format_args!("{name} with {count} and replication factor {replicas}"));
+            }
+        }
+        for (&id, &(count, _)) in &added {
+            deeds.partitions += count;
+            if let Some(topic) = image.topics.topic_by_id(id) {
+                let before = topic.partition_count();
+                deeds.add(Deed::GrewTopic, format_args!("{} from {before} to {} partitions", topic.name, before + count));
+            }
+        }
+        (!deeds.tallies.is_empty()).then_some(deeds)
+    }
+
+    pub(super) fn has(&self, deed: Deed) -> bool {
+        self.tallies.contains_key(&deed)
+    }
+
+    pub(super) fn text(&self) -> String {
+        let mut clauses = Vec::new();
+        for (&deed, Tally { count, examples }) in &self.tallies {
+            let (words, mut named) = (WORDS[deed as usize], examples.join(", "));
+            if *count > examples.len() {
+                named = format!("{named} and {} more", count - examples.len());
+            }
+            clauses.push(if deed >= Deed::BeganMove {
+                format!("{words} {} ({named})", partitions(*count))
+            } else {
+                format!("{words} {named}")
+            });
+        }
+        clauses.join("; ")
+    }
+
+    /// Counts a deed. Only the first examples are formatted, so each further one costs an addition.
+    fn add(&mut self, deed: Deed, example: Arguments<'_>) {
+        let tally = self.tallies.entry(deed).or_default();
+        tally.count += 1;
+        let limit = if deed >= Deed::BeganMove { NAMED_PARTITIONS } else { NAMED_OTHERS };
+        if tally.count <= limit {
+            let mut example = example.to_string();
+            if example.len() > MAX_EXAMPLE_BYTES {
+                example.truncate(example.floor_char_boundary(MAX_EXAMPLE_BYTES));
+                example.push_str("...");
+            }
+            tally.examples.push(example);
+        }
+    }
+
+    fn take(&mut self, image: &MetadataImage, record: &MetadataRecord) {
+        match record {
+            MetadataRecord::RegisterController(controller) => {
+                self.add(Deed::RegisteredController, format_args!("{}", controller.controller_id))
+            }
+            MetadataRecord::RegisterBroker(broker) => {
+                let addresses: Vec<String> = broker.end_points.iter().map(|it| format!("{}://{}:{}", it.name, it.host, it.port)).collect();
+                self.add(
+                    Deed::Registered,
+                    format_args!("{} with epoch {} at [{}]", broker.broker_id, broker.broker_epoch, addresses.join(", ")),
+                );
+            }
+            MetadataRecord::BrokerRegistrationChange(change) => self.change_broker(image, change),
+            MetadataRecord::UnregisterBroker(broker) => self.add(Deed::Unregistered, format_args!("{}", broker.broker_id)),
+            MetadataRecord::RemoveTopic(removed) => {
+                let Some(topic) = image.topics.topic_by_id(removed.topic_id) else { return };
+                self.partitions += topic.partition_count();
+                self.add(Deed::DeletedTopic, format_args!("{} with {}", topic.name, partitions(topic.partition_count())));
+            }
+            MetadataRecord::FeatureLevel(feature) => {
+                let (name, before, after) = (&feature.name, image.features.level(&feature.name), feature.feature_level);
+                if before != after {
+                    self.add(Deed::ChangedFeature, format_args!("{name} from {before} to {after}"));
+                }
+            }
+            MetadataRecord::Config(change) if validation_backup::is_backup_record(change) => {}
+            MetadataRecord::Config(change) => self.change_config(change),
+            MetadataRecord::ClearElr(cleared) if cleared.topic_name.is_empty() => self.add(Deed::ClearedElr, format_args!("all topics")),
+            MetadataRecord::ClearElr(cleared) => self.add(Deed::ClearedElr, format_args!("topic {}", cleared.topic_name)),
+            MetadataRecord::ClientQuota(change) => self.change_quota(change),
+            MetadataRecord::AccessControlEntry(acl) => {
+                let codes = [acl.permission_type, acl.operation, acl.resource_type, acl.pattern_type];
+                self.change_acl(Deed::CreatedAcl, codes, [&acl.principal, &acl.host, &acl.resource_name]);
+            }
+            MetadataRecord::RemoveAccessControlEntry(removed) => {
+                let Some(acl) = image.acls.entries.get(&removed.id) else { return };
+                let codes = [acl.permission_type, acl.operation, acl.resource_type, acl.pattern_type];
+                self.change_acl(Deed::DeletedAcl, codes, [&acl.principal, &acl.host, &acl.resource_name]);
+            }
+            MetadataRecord::UserScramCredential(user) => self.change_password(Deed::SetPassword, &user.name, user.mechanism),
+            MetadataRecord::RemoveUserScramCredential(user) => self.change_password(Deed::RemovedPassword, &user.name, user.mechanism),
+            MetadataRecord::DelegationToken(token) => {
+                let is_known = image.delegation_tokens.tokens.contains_key(&token.token_id);
+                let deed = if is_known { Deed::ChangedToken } else { Deed::IssuedToken };
+                self.add(deed, format_args!("{} of {}", token.token_id, token.owner));
+            }
+            MetadataRecord::RemoveDelegationToken(token) => self.add(Deed::RemovedToken, format_args!("{}", token.token_id)),
+            MetadataRecord::NoOp(_) => {
+                if let Some(LaterRecord::UnregisterController(controller)) = record.later() {
+                    self.add(Deed::UnregisteredController, format_args!("{}", controller.controller_id));
+                }
+            }
+            // The caller sums these up.
+            MetadataRecord::Topic(_) | MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => {}
+            // These are bookkeeping, or only older controllers write them.
+            MetadataRecord::ProducerIds(_)
+            | MetadataRecord::BeginTransaction(_)
+            | MetadataRecord::EndTransaction(_)
+            | MetadataRecord::AbortTransaction(_)
+            | MetadataRecord::FenceBroker(_)
+            | MetadataRecord::UnfenceBroker(_)
+            | MetadataRecord::ZkMigrationState(_) => {}
+        }
+    }
+
+    fn change_broker(&mut self, image: &MetadataImage, change: &BrokerRegistrationChangeRecord) {
+        let id = change.broker_id;
+        let Some(broker) = image.cluster.broker(id) else { return };
+        match (change.fenced, broker.fenced) {
+            (1, false) => self.add(Deed::Fenced, format_args!("{id}")),
+            (-1, true) => self.add(Deed::Unfenced, format_args!("{id}")),
+            _ => {}
+        }
+        if change.in_controlled_shutdown == 1 {
+            self.add(Deed::BeganShutdown, format_args!("{id}"));
+        }
+        // An empty list means that the directories stay.
+        if !change.log_dirs.is_empty() {
+            self.add_directories(Deed::FailedDirectory, id, &broker.directories, &change.log_dirs);
+        }
+        if let Some(after) = &change.cordoned_log_dirs {
+            let before = broker.cordoned_directories.as_deref().unwrap_or_default();
+            self.add_directories(Deed::Cordoned, id, after, before);
+            self.add_directories(Deed::Uncordoned, id, before, after);
+        }
+    }
+
+    fn add_directories(&mut self, deed: Deed, broker_id: i32, directories: &[Uuid], except: &[Uuid]) {
+        for directory in directories.iter().filter(|directory| !except.contains(directory)) {
+            self.add(deed, format_args!("{directory} of broker {broker_id}"));
+        }
+    }
+
+    fn change_config(&mut self, change: &ConfigRecord) {
+        let (name, resource) = (change.name.as_str(), change.resource_name.as_str());
+        let (kind, definition) = match ConfigResourceType::from_code(change.resource_type) {
+            Some(ConfigResourceType::Topic) => ("topic ", config::topic().get(name)),
+            Some(ConfigResourceType::Group) => ("group ", config::group().get(name)),
+            Some(ConfigResourceType::ClientMetrics) => ("client metrics ", config::client_metrics().get(name)),
+            _ => (
+                if resource.is_empty() { "all brokers" } else { "broker " },
+                config::broker().get(name).or_else(|| config::dynamic_broker().get(name)),
+            ),
+        };
+        let Some(value) = &change.value else { return self.add(Deed::RemovedConfig, format_args!("{name} of {kind}{resource}")) };
+        let is_open = definition.is_some_and(|definition| !definition.is_sensitive()) || BALANCER_CONFIGS.contains(&name);
+        let value = if is_open { value.as_str() } else { "[hidden]" };
+        // The value comes last, because a long one is cut.
+        self.add(Deed::SetConfig, format_args!("{name} of {kind}{resource} to {value}"));
+    }
+
+    fn change_quota(&mut self, change: &ClientQuotaRecord) {
+        let parts = change.entity.iter().map(|part| format!("{}={}", part.entity_type, part.entity_name.as_deref().unwrap_or("<default>")));
+        let (key, entity) = (&change.key, parts.collect::<Vec<_>>().join(" "));
+        if change.remove {
+            self.add(Deed::RemovedQuota, format_args!("{key} of {entity}"));
+        } else {
+            self.add(Deed::SetQuota, format_args!("{key} of {entity} to {}", change.value));
+        }
+    }
+
+    fn change_acl(&mut self, deed: Deed, [permission, operation, type_, pattern]: [i8; 4], [principal, host, name]: [&String; 3]) {
+        let (permission, operation) = (AclPermissionType::from_code(permission), AclOperation::from_code(operation));
+        let (type_, pattern) = (ResourceType::from_code(type_), PatternType::from_code(pattern));
+        self.add(deed, format_args!("{permission} {principal} from {host} to {operation} {type_}:{pattern}:{name}"));
+    }
+
+    fn change_password(&mut self, deed: Deed, user: &str, mechanism: i8) {
+        self.add(deed, format_args!("{user} for {}", Mechanism::from_code(mechanism).map_or("SCRAM", Mechanism::name)));
+    }
+
+    fn change_partition(&mut self, image: &MetadataImage, change: &PartitionChangeRecord, is_from_leader: bool) {
+        let Some(topic) = image.topics.topic_by_id(change.topic_id) else { return };
+        let (name, index, leader) = (&topic.name, change.partition_id, change.leader);
+        let Some(before) = topic.partition(index) else { return };
+        self.partitions += 1;
+        let moved = step_of_move(before, change);
+        if let Some((deed, target)) = &moved {
+            self.add(*deed, format_args!("{name}-{index} to {target:?}"));
+        }
+        if leader == NO_LEADER && before.has_leader() {
+            self.add(Deed::Offline, format_args!("{name}-{index}"));
+        } else if leader >= 0 && leader != before.leader {
+            let is_clean = is_from_leader || before.isr.contains(&leader) || before.elr.contains(&leader);
+            self.add(if is_clean { Deed::Elected } else { Deed::ElectedUnclean }, format_args!("{name}-{index} on broker {leader}"));
+        }
+        // The ISR changes with every move that ends, and that is not a sign of trouble.
+        let (Some(isr), None) = (&change.isr, &moved) else { return };
+        if before.isr.iter().any(|id| !isr.contains(id)) {
+            self.add(Deed::ShrankIsr, format_args!("{name}-{index} to {isr:?}"));
+        } else if isr.len() > before.isr.len() {
+            self.add(Deed::ExpandedIsr, format_args!("{name}-{index} to {isr:?}"));
+        }
+    }
+}
+
+/// Returns what a change does to the move of a partition, and the replicas that it has in the end.
+fn step_of_move(before: &PartitionRegistration, change: &PartitionChangeRecord) -> Option<(Deed, Vec<i32>)> {
+    if change.replicas.is_none() && change.adding_replicas.is_none() && change.removing_replicas.is_none() {
+        return None;
+    }
+    let adding = change.adding_replicas.as_ref().unwrap_or(&before.adding_replicas);
+    let removing = change.removing_replicas.as_ref().unwrap_or(&before.removing_replicas);
+    let mut target = change.replicas.as_ref().unwrap_or(&before.replicas).clone();
+    target.retain(|id| !removing.contains(id));
+    let is_as_at_first = before.replicas.iter().all(|id| target.contains(id) != before.adding_replicas.contains(id));
+    let deed = if !adding.is_empty() || !removing.is_empty() {
+        Deed::BeganMove
+    } else if before.is_reassigning() && is_as_at_first {
+        Deed::CancelledMove
+    } else {
+        Deed::FinishedMove
+    };
+    Some((deed, target))
+}
+
+fn partitions(count: usize) -> String {
+    format!("{count} partition{}", if count == 1 { "" } else { "s" })
+}

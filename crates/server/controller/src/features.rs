@@ -1,0 +1,225 @@
+//! Changes the levels of features.
+//!
+//! Sources: Kafka's `FeatureControlManager`, and `ConfigurationControlManager.updateFeatures` for
+//! what eligible leader replicas need.
+//!
+//! The level of kraft.version is in control records, which the driver has the Raft layer write
+//! (`Controller::prepare_kraft_upgrade`). Differs: Kafka writes them even if another feature of
+//! the same request is refused.
+
+use std::collections::BTreeMap;
+
+use ottla_log::metadata::features::{self, MetadataVersion};
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
+
+use super::api_error::ApiError;
+use super::config_names::MIN_ISR;
+use super::config_policy::Accepted;
+use super::{Controller, ControllerResult};
+
+/// The upgrade types of UpdateFeatures.
+const UPGRADE: i8 = 1;
+const SAFE_DOWNGRADE: i8 = 2;
+const UNSAFE_DOWNGRADE: i8 = 3;
+
+fn invalid_update(name: &str, level: i16, reason: impl std::fmt::Display) -> ApiError {
+    ApiError::new(ErrorCode::InvalidUpdateVersion, format!("Invalid update version {level} for feature {name}. {reason}"))
+}
+
+impl Controller {
+    /// Answers UpdateFeatures: makes all of the changes or none. The response names each feature,
+    /// but only versions up to 1 of the API send these names.
+    pub fn update_features(&mut self, request: &UpdateFeaturesRequest) -> ControllerResult<UpdateFeaturesResponse> {
+        match self.try_update_features(request) {
+            Ok(records) => {
+                let results = request.feature_updates.iter();
+                let results = results.map(|update| update_features_response::UpdatableFeatureResult {
+                    feature: update.feature.clone(),
+                    // Java prints the name of an error that has no message.
+                    error_message: Some("NONE".to_owned()),
+                    ..Default::default()
+                });
+                let response = UpdateFeaturesResponse { results: results.collect(), error_message: None, ..Default::default() };
+                ControllerResult { records: if request.validate_only { Vec::new() } else { records }, response }
+            }
+            Err(error) => {
+                let reason = error.message.unwrap_or_default();
+                let text = format!("The update failed for all features since the following feature had an error: {reason}");
+                let error_code = error.code.code();
+                ControllerResult::without_records(UpdateFeaturesResponse { error_code, error_message: Some(text), ..Default::default() })
+            }
+        }
+    }
+
+    /// Notes whether the Raft layer can upgrade kraft.version now. Returns whether the driver must
+    /// let it do so before it executes `request`.
+    #[doc(hidden)]
+    pub fn prepare_kraft_upgrade(&mut self, request: &UpdateFeaturesRequest, possible: Result<(), String>) -> bool {
+        self.kraft_upgrade = possible;
+        let update = request.feature_updates.iter().rfind(|update| update.feature == features::KRAFT_VERSION);
+        let is_asked = update.is_some_and(|update| update.max_version_level > self.kraft_version);
+        is_asked && !request.validate_only && self.try_update_features(request).is_ok()
+    }
+
+    fn try_update_features(&self, request: &UpdateFeaturesRequest) -> Result<Vec<VersionedRecord>, ApiError> {
+        // If a request changes a feature several times, the last change counts.
+        let updates: BTreeMap<&str, (i16, i8)> = request
+            .feature_updates
+            .iter()
+            .map(|update| (update.feature.as_str(), (update.max_version_level, update.upgrade_type)))
+            .collect_map();
+        let proposed_metadata_version =
+            updates.get(features::METADATA_VERSION).map_or(self.metadata_version(), |&(level, _)| MetadataVersion(level));
+        let mut records = Vec::new();
+        for (&name, &(level, upgrade_type)) in &updates {
+            self.validate_update(name, level, upgrade_type)?;
+            match name {
+                features::METADATA_VERSION => self.validate_metadata_version(level, upgrade_type)?,
+                // The Raft layer writes this level.
+                features::KRAFT_VERSION => continue,
+                _ => validate_dependencies(name, level, proposed_metadata_version)?,
+            }
+            let record = FeatureLevelRecord { name: name.to_owned(), feature_level: level, ..Default::default() };
+            records.push(VersionedRecord::new(record, 0));
+        }
+        if updates.get(features::ELIGIBLE_LEADER_REPLICAS_VERSION).is_some_and(|&(level, _)| level > 0) {
+            let mut safe = self.elr_safety_records();
+            let mut accepted = Accepted::default();
+            for record in &safe {
+                let MetadataRecord::Config(config) = &record.record else { continue };
+                let resource = ConfigResource { type_: ConfigResourceType::Broker, name: config.resource_name.clone() };
+                self.accept_by_policy(&resource, std::slice::from_ref(record), &mut accepted)
+                    .map_err(|refusal| refusal.with_advice("Set min.insync.replicas for all brokers first."))?;
+            }
+            safe.append(&mut records);
+            return Ok(safe);
+        }
+        Ok(records)
+    }
+
+    fn validate_update(&self, name: &str, level: i16, upgrade_type: i8) -> Result<(), ApiError> {
+        let refuse = |reason: &dyn std::fmt::Display| Err(invalid_update(name, level, reason));
+        if ![UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE].contains(&upgrade_type) {
+            return refuse(&"The controller does not support the given upgrade type.");
+        }
+        let current = match name {
+            features::METADATA_VERSION => self.metadata_version().0,
+            features::KRAFT_VERSION => self.kraft_version,
+            _ => self.image.features.level(name),
+        };
+        if level < 0 {
+            return refuse(&"A feature version cannot be less than 0.");
+        }
+        if let Some(reason) = self.reason_not_supported(name, level) {
+            return refuse(&reason);
+        }
+        if let Some(id) = self.voter_in_doubt(name, level).filter(|_| level > current) {
+            return refuse(&format_args!("controller {id} has not registered, and may not support this feature"));
+        }
+        if level < current && upgrade_type == UPGRADE {
+            return refuse(
+                &"Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.",
+            );
+        }
+        if level > current && upgrade_type != UPGRADE {
+            return refuse(&"Can't downgrade to a newer version.");
+        }
+        if name == features::KRAFT_VERSION && level < current {
+            return refuse(&"Can't downgrade the version of this feature.");
+        }
+        match &self.kraft_upgrade {
+            Err(reason) if name == features::KRAFT_VERSION && level > current => refuse(reason),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the reason why a node of the cluster cannot work with this level of a feature, if
+    /// there is one.
+    fn reason_not_supported(&self, name: &str, level: i16) -> Option<String> {
+        let reason = |what: String, (min, max): (i16, i16)| match (min..=max).contains(&level) {
+            true => None,
+            false if max == 0 => Some(format!("{what} does not support this feature.")),
+            false if min == max => Some(format!("{what} only supports versions {min}")),
+            false => Some(format!("{what} only supports versions {min}-{max}")),
+        };
+        let local = features::supported(name).map_or((0, 0), |range| (range.min, range.max));
+        if let Some(reason) = reason(format!("Local controller {}", self.node_id), local) {
+            return Some(reason);
+        }
+        let of = |supported: &BTreeMap<String, (i16, i16)>| supported.get(name).copied().unwrap_or((0, 0));
+        let brokers = self.image.cluster.brokers.values();
+        if let Some(reason) = brokers.into_iter().find_map(|broker| reason(format!("Broker {}", broker.id), of(&broker.supported_features)))
+        {
+            return Some(reason);
+        }
+        let controllers = self.image.cluster.controllers.values().filter(|controller| controller.id != self.node_id);
+        controllers.into_iter().find_map(|other| reason(format!("Controller {}", other.id), of(&other.supported_features)))
+    }
+
+    /// Returns a voter that has not said which levels it supports. Differs: Kafka asks this for every
+    /// level. Here those of a new cluster pass, because every release of ottla supports them.
+    fn voter_in_doubt(&self, name: &str, level: i16) -> Option<i32> {
+        let is_later = features::NEW_CLUSTER.iter().any(|&(known, usual)| known == name && level > usual);
+        let cluster = &self.image.cluster;
+        let unknown = self.other_voters.iter().copied().find(|id| !cluster.controllers.contains_key(id) && cluster.broker(*id).is_none());
+        unknown.filter(|_| is_later && self.metadata_version().has_controller_registration())
+    }
+
+    fn validate_metadata_version(&self, level: i16, upgrade_type: i8) -> Result<(), ApiError> {
+        let (current, new) = (self.metadata_version(), MetadataVersion(level));
+        if new >= current || !current.changed_metadata_since(new) {
+            return Ok(());
+        }
+        let reason = match upgrade_type {
+            UNSAFE_DOWNGRADE => "Unsafe metadata downgrade is not supported in this version.",
+            _ => "Refusing to perform the requested downgrade because it might delete metadata information.",
+        };
+        let text = format!("Unsupported metadata.version downgrade from {} to {level}. {reason}", current.0);
+        Err(ApiError::new(ErrorCode::InvalidUpdateVersion, text))
+    }
+
+    /// Returns the records that give the whole cluster one minimum number of in-sync replicas,
+    /// which eligible leader replicas require.
+    fn elr_safety_records(&self) -> Vec<VersionedRecord> {
+        let record = |resource_name: &str, value: Option<String>| {
+            let record = ConfigRecord {
+                resource_type: ConfigResourceType::Broker.code(),
+                resource_name: resource_name.to_owned(),
+                name: MIN_ISR.to_owned(),
+                value,
+                ..Default::default()
+            };
+            VersionedRecord::new(record, 0)
+        };
+        let mut records = Vec::new();
+        if !self.configs_of(&ConfigResource::broker_default()).contains_key(MIN_ISR) {
+            records.push(record("", Some(self.schema.static_min_insync_replicas().to_string())));
+        }
+        let brokers = self.image.configs.iter().filter(|(resource, set)| {
+            resource.type_ == ConfigResourceType::Broker && !resource.name.is_empty() && set.contains_key(MIN_ISR)
+        });
+        records.extend(brokers.map(|(resource, _)| record(&resource.name, None)));
+        records
+    }
+}
+
+/// Checks the metadata.version that a feature needs. Every feature needs the lowest one, and
+/// eligible leader replicas need the one that knows their records.
+fn validate_dependencies(name: &str, level: i16, metadata_version: MetadataVersion) -> Result<(), ApiError> {
+    const LOWEST: MetadataVersion = MetadataVersion(7);
+    if !features::FEATURES.iter().any(|feature| feature.name == name) {
+        return Err(invalid_update(name, level, format!("Feature {name} not found.")));
+    }
+    let depends = |on: String| invalid_update(name, level, format!("{name} could not be set to {level} because it depends on {on}"));
+    if level >= 1 && metadata_version < LOWEST {
+        return Err(depends(format!("metadata.version={} ({})", LOWEST.0, LOWEST.name().unwrap_or_default())));
+    }
+    if name == features::ELIGIBLE_LEADER_REPLICAS_VERSION && level >= 1 && !metadata_version.has_elr() {
+        return Err(depends(format!("metadata.version level {}", MetadataVersion::FIRST_WITH_ELR.0)));
+    }
+    Ok(())
+}

@@ -1,0 +1,35 @@
+//! Creates a deleted topic again, whose leaders have built its logs from the bucket; see
+//! [`ottla_tiered_storage::backup::topic`]. Kafka cannot do that.
+
+use ottla_log::metadata::image::{PartitionRegistration, directory};
+use ottla_tiered_storage::backup::topic::Commit;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::Controller;
+use super::api_error::ApiError;
+
+impl Controller {
+    /// Makes new partitions continue those of the deleted topic, and returns its id.
+    pub(super) fn continue_deleted(&self, commit: &str, partitions: &mut [PartitionRegistration]) -> Result<Uuid, ApiError> {
+        let Some(commit) = Commit::parse(commit).filter(|commit| !directory::is_reserved(commit.topic_id)) else {
+            return Err(ApiError::new(ErrorCode::InvalidConfig, format!("{} is only for 'ottla restore'.", Commit::CONFIG)));
+        };
+        if let Some(topic) = self.image.topics.topic_by_id(commit.topic_id) {
+            return Err(ApiError::new(ErrorCode::TopicAlreadyExists, format!("Topic '{}' already exists.", topic.name)));
+        }
+        for partition in partitions {
+            let id = partition.preferred_replica();
+            let epoch = self.image.cluster.broker(id).map(|broker| &broker.epoch);
+            if partition.leader != id || epoch != commit.broker_epochs.get(&id) {
+                return Err(ApiError::new(
+                    ErrorCode::InvalidReplicaAssignment,
+                    format!("Broker {id} has stopped since it built its logs."),
+                ));
+            }
+            // A replica that has missed the deletion must take this state for a later one.
+            (partition.isr, partition.leader_epoch, partition.partition_epoch) = (vec![id], commit.leader_epoch, commit.leader_epoch);
+        }
+        Ok(commit.topic_id)
+    }
+}

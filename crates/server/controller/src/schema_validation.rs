@@ -1,0 +1,134 @@
+//! What a topic's configs say about schema validation, and when the controller lets it begin.
+//!
+//! Apache Kafka does not know these configs. Its brokers append any record, and its controllers
+//! cannot change or delete the configs. So a node that can validate says so when it registers, and
+//! validation begins only if all nodes have.
+
+use std::collections::BTreeMap;
+
+use ottla_wire::common::topic_name;
+use ottla_wire::internal::validation_configs::{OF_KEYS, OF_VALUES};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::Controller;
+use super::api_error::ApiError;
+
+/// The feature with which a node registers if it has a registry. It is never finalized, because a node
+/// without a registry could then not even start to turn validation off.
+pub const FEATURE: &str = "ottla.schema.validation";
+/// The next step for a node that lacks [`FEATURE`].
+pub const ADVICE: &str =
+    "it must be an `ottla serve` that was started with a valid confluent.schema.registry.url or with --with schema-registry";
+
+/// The registry's own topic. Its records have no schemas.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
+
+/// How the subject of a record's schema is named.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strategy {
+    TopicName,
+    RecordName,
+    TopicRecordName,
+}
+
+/// What a topic demands of its keys or of its values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rule {
+    pub strategy: Strategy,
+    /// Whether the bytes must fit the schema, besides naming it.
+    pub is_full: bool,
+}
+
+/// A key or a value without a rule is not checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rules {
+    pub key: Option<Rule>,
+    pub value: Option<Rule>,
+}
+
+impl Rules {
+    /// Reads the configs that are set on a topic.
+    pub fn of(configs: &BTreeMap<String, String>) -> Result<Rules, String> {
+        Ok(Rules { key: rule(OF_KEYS, configs)?, value: rule(OF_VALUES, configs)? })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        *self == Rules::default()
+    }
+}
+
+fn rule([switch, strategy, mode]: [&str; 3], configs: &BTreeMap<String, String>) -> Result<Option<Rule>, String> {
+    let text = |name: &str| configs.get(name).map(|text| text.trim());
+    let invalid =
+        |name: &str, expected: &str| format!("Invalid value {} for configuration {name}: {expected}", text(name).unwrap_or_default());
+
+    let is_full = match text(mode) {
+        None | Some("id") => Ok(false),
+        Some("full") => Ok(true),
+        Some(_) => Err(invalid(mode, "String must be one of: id, full")),
+    };
+    match text(switch).map(str::to_ascii_lowercase).as_deref() {
+        Some("true") => {}
+        None if is_full == Ok(true) => return Err(format!("{mode}=full would check nothing; set {switch}=true too")),
+        None | Some("false") => return Ok(None),
+        Some(_) => return Err(invalid(switch, "Expected value to be either true or false")),
+    }
+    let strategy = match text(strategy).map(|class| class.trim_start_matches("io.confluent.kafka.serializers.subject.")) {
+        None | Some("TopicNameStrategy") => Strategy::TopicName,
+        Some("RecordNameStrategy") => Strategy::RecordName,
+        Some("TopicRecordNameStrategy") => Strategy::TopicRecordName,
+        Some(_) => {
+            let known = "ottla loads no Java classes; use TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy";
+            return Err(invalid(strategy, known));
+        }
+    };
+    Ok(Some(Rule { strategy, is_full: is_full? }))
+}
+
+/// Returns whether a topic's records are never checked, because the cluster or the registry would
+/// stop working.
+pub fn is_exempt(topic: &str) -> bool {
+    topic_name::is_internal(topic) || topic == SCHEMAS_TOPIC
+}
+
+impl Controller {
+    /// Notes the other voters. The metadata also has controllers that have left the quorum.
+    #[doc(hidden)]
+    pub fn set_other_voters(&mut self, ids: Vec<i32>) {
+        self.other_voters = ids;
+    }
+
+    /// Checks the `configs` that a topic will have. What it validates already may stay, so that its
+    /// other configs can change in any cluster.
+    pub(super) fn check_schema_validation(
+        &self,
+        topic: &str,
+        configs: &BTreeMap<String, String>,
+        existing: &BTreeMap<String, String>,
+    ) -> Result<(), ApiError> {
+        let refuse = |text: String| ApiError::new(ErrorCode::InvalidConfig, text);
+        let (new, old) = (Rules::of(configs).map_err(refuse)?, Rules::of(existing).unwrap_or_default());
+        let begins = (new.key.is_some() && old.key.is_none()) || (new.value.is_some() && old.value.is_none());
+        if !begins {
+            return Ok(());
+        }
+        if is_exempt(topic) {
+            return Err(refuse(format!("The records of the internal topic {topic} have no schemas to validate.")));
+        }
+        match self.node_without_validation() {
+            Some(node) => Err(refuse(format!("{node} cannot validate schemas: {ADVICE}."))),
+            None => Ok(()),
+        }
+    }
+
+    fn node_without_validation(&self) -> Option<String> {
+        let cluster = &self.image.cluster;
+        if let Some(broker) = cluster.brokers.values().find(|broker| !broker.supported_features.contains_key(FEATURE)) {
+            return Some(format!("Broker {}", broker.id));
+        }
+        let is_able = |id: i32| {
+            cluster.broker(id).is_some() || cluster.controllers.get(&id).is_some_and(|voter| voter.supported_features.contains_key(FEATURE))
+        };
+        self.other_voters.iter().find(|&&id| !is_able(id)).map(|id| format!("Controller {id}"))
+    }
+}

@@ -1,0 +1,125 @@
+//! SCRAM credentials, which are stored instead of users' passwords. Source: Kafka's
+//! `ScramControlManager`.
+//!
+//! Invariant: neither passwords nor salted passwords reach this code. Whatever a client sends is
+//! converted to a credential before.
+
+use std::collections::BTreeMap;
+
+use ottla_log::metadata::record::VersionedRecord;
+use ottla_wire::common::scram::{Mechanism, Verifiers};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use ottla_wire::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use ottla_wire::protocol::messages::*;
+
+use super::api_error::ApiError;
+use super::{Controller, ControllerResult};
+
+/// The largest number of times that a password may be hashed.
+const MAX_ITERATIONS: i32 = 16_384;
+
+/// The change of one user's credential.
+enum Change<'a> {
+    Delete(&'a ScramCredentialDeletion),
+    Upsert(&'a ScramCredentialUpsertion),
+    Refuse(ApiError),
+}
+
+impl Controller {
+    /// Answers AlterUserScramCredentials. A request may change each user only once.
+    pub fn alter_user_scram_credentials(
+        &mut self,
+        request: &AlterUserScramCredentialsRequest,
+    ) -> ControllerResult<AlterUserScramCredentialsResponse> {
+        let mut users: Vec<&str> = Vec::new();
+        let mut changes: BTreeMap<&str, Change<'_>> = BTreeMap::new();
+        let deletions = request.deletions.iter().map(|deletion| (deletion.name.as_str(), Change::Delete(deletion)));
+        let upsertions = request.upsertions.iter().map(|upsertion| (upsertion.name.as_str(), Change::Upsert(upsertion)));
+        for (user, change) in deletions.chain(upsertions) {
+            let change = match changes.get(user) {
+                // The first refusal stays.
+                Some(Change::Refuse(_)) => continue,
+                Some(_) => {
+                    let text = "A user credential cannot be altered twice in the same request";
+                    Change::Refuse(ApiError::new(ErrorCode::DuplicateResource, text))
+                }
+                None => {
+                    users.push(user);
+                    match self.validate_credential(&change) {
+                        Ok(()) => change,
+                        Err(error) => Change::Refuse(error),
+                    }
+                }
+            };
+            changes.insert(user, change);
+        }
+        let mut records = Vec::new();
+        let results = users.into_iter().map(|user| {
+            let error = match &changes[user] {
+                Change::Delete(deletion) => {
+                    let record = RemoveUserScramCredentialRecord {
+                        name: deletion.name.clone(),
+                        mechanism: deletion.mechanism,
+                        ..Default::default()
+                    };
+                    records.push(VersionedRecord::new(record, 0));
+                    ApiError::none()
+                }
+                Change::Upsert(upsertion) => {
+                    records.extend(credential_record(upsertion));
+                    ApiError::none()
+                }
+                Change::Refuse(error) => error.clone(),
+            };
+            AlterUserScramCredentialsResult {
+                user: user.to_owned(),
+                error_code: error.code.code(),
+                error_message: error.message,
+                ..Default::default()
+            }
+        });
+        let results = results.collect();
+        ControllerResult { records, response: AlterUserScramCredentialsResponse { results, ..Default::default() } }
+    }
+
+    fn validate_credential(&self, change: &Change<'_>) -> Result<(), ApiError> {
+        let (name, mechanism) = match change {
+            Change::Delete(deletion) => (&deletion.name, deletion.mechanism),
+            Change::Upsert(upsertion) => (&upsertion.name, upsertion.mechanism),
+            Change::Refuse(error) => return Err(error.clone()),
+        };
+        if !self.metadata_version().has_scram() {
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, "The current metadata.version does not support SCRAM"));
+        }
+        let unacceptable = |text: &str| Err(ApiError::new(ErrorCode::UnacceptableCredential, text));
+        if name.is_empty() {
+            return unacceptable("Username must not be empty");
+        }
+        let Some(known) = Mechanism::from_code(mechanism) else {
+            return Err(ApiError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism"));
+        };
+        match change {
+            Change::Upsert(upsertion) if upsertion.iterations < known.min_iterations() => unacceptable("Too few iterations"),
+            Change::Upsert(upsertion) if upsertion.iterations > MAX_ITERATIONS => unacceptable("Too many iterations"),
+            Change::Delete(_) if !self.image.scram.credentials.contains_key(&(mechanism, name.clone())) => {
+                Err(ApiError::new(ErrorCode::ResourceNotFound, "Attempt to delete a user credential that does not exist"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn credential_record(upsertion: &ScramCredentialUpsertion) -> Option<VersionedRecord> {
+    let verifiers = Verifiers::of_salted_password(Mechanism::from_code(upsertion.mechanism)?, &upsertion.salted_password);
+    let record = UserScramCredentialRecord {
+        name: upsertion.name.clone(),
+        mechanism: upsertion.mechanism,
+        salt: upsertion.salt.clone(),
+        stored_key: verifiers.stored_key.into(),
+        server_key: verifiers.server_key.into(),
+        iterations: upsertion.iterations,
+        ..Default::default()
+    };
+    Some(VersionedRecord::new(record, 0))
+}

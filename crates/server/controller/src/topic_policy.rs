@@ -1,0 +1,239 @@
+//! An operator's rules for topics, which take the place of Kafka's `CreateTopicPolicy` and
+//! `AlterConfigPolicy` classes.
+//!
+//! Like those classes, the rules come from a node's properties. So no client can lift them, and the
+//! metadata log has nothing that a node of Apache Kafka could refuse or drop.
+//!
+//! Invariant: a topic that is older than a rule may change in any way that takes it no further
+//! from that rule.
+
+use std::collections::BTreeMap;
+
+use ottla_log::metadata::config::ConfigError;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_tiered_storage::records::is_own_topic;
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::common::topic_name;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tracing::warn;
+
+use super::api_error::ApiError;
+use super::config_names::TIERS_NEW_TOPICS;
+
+const MIN_REPLICAS: &str = "topic.policy.min.replication.factor";
+const MIN_ISR: &str = "topic.policy.min.insync.replicas";
+const MAX_PARTITIONS: &str = "topic.policy.max.partitions";
+const NAME: &str = "topic.policy.name.pattern";
+const EXEMPT: &str = "topic.policy.exempt.pattern";
+const PROTECTED: &str = "topic.policy.protected.pattern";
+pub const NAMES: [&str; 6] = [MIN_REPLICAS, MIN_ISR, MAX_PARTITIONS, NAME, EXEMPT, PROTECTED];
+
+/// A setting's value, and its line for refusals.
+#[derive(Clone, Debug)]
+struct Rule<T> {
+    value: T,
+    line: String,
+}
+
+impl<T> Rule<T> {
+    fn read(properties: &BTreeMap<String, String>, name: &str, parse: fn(&str) -> Result<T, String>) -> Result<Option<Self>, ConfigError> {
+        let Some(text) = properties.get(name).map(|text| text.trim()).filter(|text| !text.is_empty()) else { return Ok(None) };
+        let line = format!("{name}={text}");
+        let value = parse(text).map_err(|reason| ConfigError::Config(format!("{line}: {reason}")))?;
+        Ok(Some(Rule { value, line }))
+    }
+
+    fn refuse(&self, topic: &str, why: &str) -> Result<(), ApiError> {
+        Err(ApiError::new(ErrorCode::PolicyViolation, format!("Topic '{topic}' {why} ({}).", self.line)))
+    }
+}
+
+/// The rules of one node. A pattern that takes too long on a name decides against the request.
+#[derive(Clone, Debug, Default)]
+pub struct TopicPolicy {
+    min_replicas: Option<Rule<usize>>,
+    min_isr: Option<Rule<usize>>,
+    max_partitions: Option<Rule<usize>>,
+    name: Option<Rule<Pattern>>,
+    exempt: Option<Rule<Pattern>>,
+    protected: Option<Rule<Pattern>>,
+    /// The topics of tiered storage are then protected too.
+    can_tier: bool,
+    tiers_new_topics: bool,
+}
+
+impl TopicPolicy {
+    pub fn of(properties: &BTreeMap<String, String>) -> Result<TopicPolicy, ConfigError> {
+        Ok(TopicPolicy {
+            min_replicas: Rule::read(properties, MIN_REPLICAS, count)?,
+            min_isr: Rule::read(properties, MIN_ISR, count)?,
+            max_partitions: Rule::read(properties, MAX_PARTITIONS, count)?,
+            name: Rule::read(properties, NAME, pattern)?,
+            exempt: Rule::read(properties, EXEMPT, pattern)?,
+            protected: Rule::read(properties, PROTECTED, pattern)?,
+            can_tier: is_true(properties.get("remote.log.storage.system.enable")),
+            tiers_new_topics: is_true(properties.get(TIERS_NEW_TOPICS)),
+        })
+    }
+
+    /// Returns a warning if a node with only one of the two roles cannot enforce all its rules.
+    pub fn warning_for_roles(&self, is_broker: bool, is_controller: bool) -> Option<String> {
+        let has_counts = self.min_isr.is_some() || self.min_replicas.is_some() || self.max_partitions.is_some();
+        let has_rules = has_counts || self.protected.is_some() || self.name.is_some();
+        if has_rules && !is_controller {
+            return Some(
+                "topic.policy.* stops only the deletion of records on this node; every controller needs these settings too".to_owned(),
+            );
+        }
+        (self.protected.is_some() && !is_broker)
+            .then(|| format!("{PROTECTED} does not stop the deletion of records on this node; every broker needs the setting too"))
+    }
+
+    /// Warns of each alternative that protects no topic. One that matches, such as `_schemas`, must
+    /// not hide a mistake in another.
+    pub fn warn_of_idle_protection(&self, image: &MetadataImage) {
+        let Some(rule) = self.protected.as_ref().filter(|_| image.topics.iter().next().is_some()) else { return };
+        for alternative in alternatives(rule.line.split_once('=').map_or("", |(_, text)| text)) {
+            let Ok(pattern) = Pattern::whole(alternative) else { continue };
+            if !image.topics.iter().any(|topic| pattern.is_match(topic.name.as_str()).unwrap_or(true)) {
+                warn!("'{alternative}' in {PROTECTED} protects no topic; it is a regular expression that must match the whole name");
+            }
+        }
+    }
+
+    pub(super) fn has_min_isr(&self) -> bool {
+        self.min_isr.is_some()
+    }
+
+    pub(super) fn has_rules_for_configs(&self) -> bool {
+        self.min_isr.is_some() || self.protected.is_some() || self.can_tier
+    }
+
+    /// Returns `log.remote.storage.enable`. `dynamic` has the configs of this node and of the cluster.
+    pub(super) fn tiers_new_topics(&self, dynamic: [&BTreeMap<String, String>; 2]) -> bool {
+        let set = dynamic.iter().find_map(|configs| configs.get(TIERS_NEW_TOPICS));
+        if set.is_some() { is_true(set) } else { self.tiers_new_topics }
+    }
+
+    /// Refuses a change by which brokers would forget what the store has, and says its `consequence`.
+    pub(super) fn check_tiering(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
+        if !self.can_tier || !is_own_topic(topic) {
+            return Ok(());
+        }
+        let text = format!("Tiered storage needs topic '{topic}', so {consequence} (remote.log.storage.system.enable=true).");
+        Err(ApiError::new(ErrorCode::PolicyViolation, text))
+    }
+
+    /// The brokers' own topics have their own settings, and groups and tiering need them.
+    fn is_exempt(&self, topic: &str) -> bool {
+        topic_name::is_internal(topic)
+            || is_own_topic(topic)
+            || self.exempt.as_ref().is_some_and(|rule| rule.value.is_match(topic).unwrap_or(false))
+    }
+
+    fn protection_of(&self, topic: &str) -> Option<&Rule<Pattern>> {
+        self.protected.as_ref().filter(|rule| rule.value.is_match(topic).unwrap_or(true))
+    }
+
+    pub(super) fn check_name(&self, topic: &str) -> Result<(), ApiError> {
+        match &self.name {
+            Some(rule) if !rule.value.is_match(topic).unwrap_or(false) && !self.is_exempt(topic) => {
+                rule.refuse(topic, "needs a name that matches the cluster's pattern")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn check_partitions(&self, topic: &str, partitions: usize) -> Result<(), ApiError> {
+        match &self.max_partitions {
+            Some(rule) if partitions > rule.value && !self.is_exempt(topic) => {
+                rule.refuse(topic, &format!("needs fewer partitions than {partitions}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A leader caps `min.insync.replicas` at the number of replicas, so that rule applies too.
+    pub(super) fn check_replicas(&self, topic: &str, replicas: usize) -> Result<(), ApiError> {
+        match [&self.min_isr, &self.min_replicas].into_iter().flatten().max_by_key(|rule| rule.value) {
+            Some(rule) if replicas < rule.value && !self.is_exempt(topic) => {
+                rule.refuse(topic, &format!("needs a higher replication factor than {replicas}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn check_min_isr(&self, topic: &str, min_isr: usize) -> Result<(), ApiError> {
+        match &self.min_isr {
+            Some(rule) if min_isr < rule.value && !self.is_exempt(topic) => {
+                rule.refuse(topic, &format!("needs a higher min.insync.replicas than {min_isr}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a change that loses records if the topic is protected, and says its `consequence`.
+    pub fn check_loss(&self, topic: &str, consequence: &str) -> Result<(), ApiError> {
+        self.check_tiering(topic, consequence)?;
+        self.protection_of(topic).map_or(Ok(()), |rule| rule.refuse(topic, &format!("is protected, so {consequence}")))
+    }
+}
+
+/// Returns warnings about parts of a pattern that the format of a properties file drops.
+pub fn warnings_for_file(text: &str) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for name in [NAME, EXEMPT, PROTECTED] {
+        let values = || text.lines().filter_map(|line| line.trim_start().strip_prefix(name));
+        if values().count() > 1 {
+            warnings.push(format!("only the last line with {name} counts; join the patterns with |"));
+        }
+        let is_class = |escaped: &str| escaped.starts_with(['d', 'D', 'w', 'W', 'S', 'p', 'Q']);
+        if values().any(|value| value.replace(r"\\", "").split('\\').skip(1).any(is_class)) {
+            warnings.push(format!(r"a single backslash in {name} is dropped; write two, as in \\d"));
+        }
+    }
+    warnings
+}
+
+/// Splits a pattern at each `|` outside brackets. One that ignores case stays whole, because that
+/// flag also applies to the later alternatives.
+fn alternatives(text: &str) -> impl Iterator<Item = &str> {
+    let mut depth = i32::from(text.contains("(?i)"));
+    text.split(move |character: char| {
+        depth += i32::from(matches!(character, '(' | '[')) - i32::from(matches!(character, ')' | ']'));
+        character == '|' && depth == 0
+    })
+}
+
+/// Returns whether a part of a pattern ends as in a shell. `prod-*` repeats only the hyphen.
+fn ends_in_wildcard(part: &str) -> bool {
+    let is_literal = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
+    part.strip_suffix('*').and_then(|rest| rest.strip_suffix(is_literal)).is_some_and(|rest| !rest.ends_with('\\'))
+}
+
+fn is_true(text: Option<&String>) -> bool {
+    text.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+}
+
+fn count(text: &str) -> Result<usize, String> {
+    text.parse().ok().filter(|&count| count > 0).ok_or_else(|| "expected a whole number above 0".to_owned())
+}
+
+/// Refuses a list, quotes, a trailing comment and a shell's wildcard, which would miss the topics.
+fn pattern(text: &str) -> Result<Pattern, String> {
+    let mut depth = 0;
+    for character in text.chars() {
+        match character {
+            '[' | '{' => depth += 1,
+            ']' | '}' => depth -= 1,
+            _ if depth == 0 && (!character.is_ascii() || ",; \t\"'`/#".contains(character)) => {
+                return Err(format!("no topic's name has {character:?}; expected one regular expression, such as orders|audit-.*"));
+            }
+            _ => {}
+        }
+    }
+    if text.split(['|', ')', '$']).any(ends_in_wildcard) {
+        return Err("* repeats only the character before it; write .* for any text".to_owned());
+    }
+    Pattern::whole(text).map_err(|error| error.to_string())
+}

@@ -1,0 +1,158 @@
+//! Keeps a backup of each topic's configs of schema validation where Apache Kafka does not lose it.
+//!
+//! Apache Kafka drops unknown topic configs when it replays them (KAFKA-19851), so they are missing
+//! from its snapshots, and from every node that loads one. It keeps all broker configs, because
+//! plug-ins may have any. So each config is stored again as `ottla.topic.TOPIC_ID.NAME` of a broker
+//! with a negative id. No node applies or describes that broker's configs, and no request can change
+//! them. With the topic's id in the name, a later topic of the same name inherits nothing.
+//!
+//! Invariant: a config and its backup change in one batch. Invariant: the active controller's image
+//! has both, so only brokers need [`topic_configs`]. Sources: Kafka's `DefaultSupportedConfigChecker`,
+//! `ControllerConfigurationValidator` and `DynamicConfigPublisher`.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, TopicImage};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::validation_configs;
+use ottla_wire::protocol::messages::ConfigRecord;
+
+use super::Controller;
+use super::configs::config_record;
+
+const PREFIX: &str = "ottla.topic.";
+
+/// Returns the broker that holds a topic's backup. Few topics share one, because a replayed record
+/// copies all configs of its resource. The name must be an `i32`, or Apache Kafka's controller stops.
+fn holder(topic_id: Uuid) -> ConfigResource {
+    let [.., a, b, c, d] = topic_id.0;
+    ConfigResource::broker(i32::from_be_bytes([a, b, c, d]) | i32::MIN)
+}
+
+/// Returns whether a resource holds backups.
+pub fn is_backup(resource: &ConfigResource) -> bool {
+    resource.type_ == ConfigResourceType::Broker && is_negative(&resource.name)
+}
+
+pub(super) fn is_backup_record(record: &ConfigRecord) -> bool {
+    record.resource_type == ConfigResourceType::Broker.code() && is_negative(&record.resource_name)
+}
+
+/// A request can reach the broker `-0`.
+fn is_negative(broker: &str) -> bool {
+    broker.parse::<i32>().is_ok_and(|id| id < 0)
+}
+
+fn backup_record(topic_id: Uuid, name: &str, value: Option<String>) -> VersionedRecord {
+    config_record(&holder(topic_id), &format!("{PREFIX}{topic_id}.{name}"), value)
+}
+
+/// One config in a backup.
+struct Entry<'a> {
+    topic_id: Uuid,
+    name: &'a str,
+    value: &'a str,
+}
+
+fn entries<'a>(image: &'a MetadataImage, holder: &ConfigResource) -> impl Iterator<Item = Entry<'a>> + use<'a> {
+    image.configs.resource(holder).into_iter().flat_map(|configs| configs.iter()).filter_map(|(key, value)| {
+        let (topic_id, name) = key.strip_prefix(PREFIX)?.split_once('.')?;
+        validation_configs::contains(name).then_some(Entry { topic_id: topic_id.parse().ok()?, name, value })
+    })
+}
+
+fn backup_of(image: &MetadataImage, topic_id: Uuid) -> impl Iterator<Item = Entry<'_>> {
+    entries(image, &holder(topic_id)).filter(move |entry| entry.topic_id == topic_id)
+}
+
+/// Returns whether the backup has each of a topic's own configs, with the same value.
+pub fn is_backed_up(image: &MetadataImage, topic: &str) -> bool {
+    let (Some(known), Some(own)) = (image.topics.topic(topic), image.configs.resource(&ConfigResource::topic(topic))) else { return true };
+    let has = |name: &str, value: &str| backup_of(image, known.id).any(|entry| entry.name == name && entry.value == value);
+    validation_configs::all().all(|name| own.get(name).is_none_or(|value| has(name, value)))
+}
+
+/// Returns the configs that are set on a topic, including those that only its backup still has. The
+/// topic's own value wins, because an older ottla changes that one alone.
+pub fn topic_configs<'a>(image: &'a MetadataImage, topic: &str) -> Cow<'a, BTreeMap<String, String>> {
+    let mut configs = image.configs.resource(&ConfigResource::topic(topic)).map_or_else(Cow::default, |own| Cow::Borrowed(&**own));
+    for entry in image.topics.topic(topic).into_iter().flat_map(|topic| backup_of(image, topic.id)) {
+        if !configs.contains_key(entry.name) {
+            configs.to_mut().insert(entry.name.to_owned(), entry.value.to_owned());
+        }
+    }
+    configs
+}
+
+/// Returns the topics whose backup may have changed, some of them repeatedly. After a snapshot from
+/// Apache Kafka nothing else shows that their configs have.
+pub fn changed_topics(delta: &MetadataDelta) -> impl Iterator<Item = &Arc<TopicImage>> {
+    let holders = delta.changed_configs().iter().filter(|resource| is_backup(resource));
+    let old_and_new = holders.flat_map(|holder| entries(delta.image(), holder).chain(entries(delta.next(), holder)));
+    old_and_new.filter_map(|entry| delta.next().topics.topic_by_id(entry.topic_id))
+}
+
+impl Controller {
+    /// Adds the records that make the backups follow `records`. They do not count towards the limit of
+    /// an operation, so that validation does not lower it.
+    pub(super) fn with_backups(&self, mut records: Vec<VersionedRecord>) -> Vec<VersionedRecord> {
+        let mut backups = Vec::new();
+        // The configs of a new topic follow its own record.
+        let mut created = None;
+        for record in &records {
+            match &record.record {
+                MetadataRecord::Topic(topic) => created = Some(topic.topic_id),
+                MetadataRecord::Config(config)
+                    if config.resource_type == ConfigResourceType::Topic.code() && validation_configs::contains(&config.name) =>
+                {
+                    let topic_id = self.image.topics.topic(&config.resource_name).map(|topic| topic.id).or(created);
+                    let is_due = |id: &Uuid| config.value.is_some() || backup_of(&self.image, *id).any(|entry| entry.name == config.name);
+                    backups.extend(topic_id.filter(is_due).map(|topic_id| backup_record(topic_id, &config.name, config.value.clone())));
+                }
+                MetadataRecord::RemoveTopic(topic) => {
+                    backups.extend(backup_of(&self.image, topic.topic_id).map(|entry| backup_record(entry.topic_id, entry.name, None)));
+                }
+                _ => {}
+            }
+        }
+        records.extend(backups);
+        records
+    }
+
+    /// Returns the records with which a new controller makes configs and backups equal again, after
+    /// Apache Kafka or an older ottla. Each is valid without the others, and none changes what
+    /// [`topic_configs`] returns.
+    #[doc(hidden)]
+    pub fn reconcile_backups(&self) -> Vec<VersionedRecord> {
+        let mut records = Vec::new();
+        for (resource, configs) in self.image.configs.iter() {
+            if is_backup(resource) {
+                records.extend(entries(&self.image, resource).filter_map(|entry| self.restore_or_remove(&entry)));
+            } else if resource.type_ == ConfigResourceType::Topic {
+                let own = validation_configs::all().filter_map(|name| Some((name, configs.get(name)?)));
+                records.extend(own.filter_map(|(name, value)| self.maybe_back_up(&resource.name, name, value)));
+            }
+        }
+        records
+    }
+
+    /// Gives a topic the config that it has lost, or removes the entry of a topic that was deleted.
+    fn restore_or_remove(&self, entry: &Entry<'_>) -> Option<VersionedRecord> {
+        let Some(topic) = self.image.topics.topic_by_id(entry.topic_id) else {
+            return Some(backup_record(entry.topic_id, entry.name, None));
+        };
+        let resource = ConfigResource::topic(&topic.name);
+        let is_lost = self.image.configs.value(&resource, entry.name).is_none();
+        is_lost.then(|| config_record(&resource, entry.name, Some(entry.value.to_owned())))
+    }
+
+    fn maybe_back_up(&self, topic: &str, name: &str, value: &str) -> Option<VersionedRecord> {
+        let topic_id = self.image.topics.topic(topic)?.id;
+        let is_backed_up = backup_of(&self.image, topic_id).any(|entry| entry.name == name && entry.value == value);
+        (!is_backed_up).then(|| backup_record(topic_id, name, Some(value.to_owned())))
+    }
+}

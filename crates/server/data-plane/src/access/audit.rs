@@ -1,0 +1,47 @@
+//! The audit log, with Kafka's logger and text: denials at INFO, what is allowed at DEBUG, and all
+//! other questions at TRACE. Source: `StandardAuthorizerData.logAuditMessage`.
+//!
+//! Differs: the log escapes line breaks in names, so one decision is always one line.
+
+use ottla_control_plane::loggers::AUTHORIZER;
+use ottla_security::acl::{Decision, Resource};
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::acls::AclOperation;
+use tracing::{Level, debug, info, trace};
+
+/// When the answer to a question is logged above TRACE.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Logged {
+    Always,
+    IfAllowed,
+    Never,
+}
+
+/// A question to the authorizer.
+pub(super) struct Action<'a> {
+    pub(super) operation: AclOperation,
+    pub(super) resource: Resource<'a>,
+    /// How often the request names the resource.
+    pub(super) references: usize,
+    pub(super) logged: Logged,
+}
+
+pub(super) fn shows_allowed() -> bool {
+    tracing::enabled!(target: AUTHORIZER, Level::DEBUG)
+}
+
+pub(super) fn log(ctx: &RequestContext, host: &str, action: &Action<'_>, decision: Decision<'_>) {
+    let message = || {
+        let Action { operation, resource: Resource { resource_type, name }, references, .. } = action;
+        let (principal, api, result) = (&ctx.principal, ctx.api.name(), if decision.is_allowed() { "Allowed" } else { "Denied" });
+        format!(
+            "Principal = {principal} is {result} operation = {operation} from host = {host} on resource = \
+             {resource_type:?}:LITERAL:{name} for request = {api} with resourceRefCount = {references} based on rule {decision}"
+        )
+    };
+    match (decision.is_allowed(), action.logged) {
+        (false, Logged::Always) => info!(target: AUTHORIZER, "{}", message()),
+        (true, Logged::Always | Logged::IfAllowed) => debug!(target: AUTHORIZER, "{}", message()),
+        _ => trace!(target: AUTHORIZER, "{}", message()),
+    }
+}

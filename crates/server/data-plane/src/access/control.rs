@@ -1,0 +1,180 @@
+//! A node's authorizer, which follows the ACLs in the metadata. Sources: `AclPublisher`,
+//! `StandardAuthorizer`.
+//!
+//! The first image is published when the node has caught up with the metadata log. Until then only
+//! super users are served, because the ACLs on its disk may be out of date. A broker's listeners
+//! open later, but voters must elect a leader first, so they must be super users.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ottla_controller::acls::acl_of;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::{AccessControlEntry, MetadataImage};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_security::acl::{Authorizer, host_text};
+use ottla_security::internal::why_network_is_inert;
+use ottla_server_common::complaints::Complaints;
+use ottla_server_common::request_context::{Principal, RequestContext};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::internal::sync::{Mutex, RwLock};
+use ottla_wire::protocol::acls::{AclOperation, ResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::audit::{self, Action, Logged};
+
+/// The number of principals whose denials are counted apart.
+const MAX_COUNTED_PRINCIPALS: usize = 100;
+/// Stands for all further principals. No principal has this text, because it has no colon.
+const OTHER_PRINCIPALS: &str = "other";
+
+/// Answers the questions of all requests.
+pub struct AccessControl {
+    authorizer: RwLock<Arc<Authorizer>>,
+    /// Is 0 until the ACLs are loaded, and grows after each change of `authorizer`.
+    version: AtomicU64,
+    denials: Mutex<BTreeMap<String, u64>>,
+    early_requests: Complaints,
+    clock: Arc<dyn Clock>,
+}
+
+impl AccessControl {
+    pub fn new(authorizer: Authorizer, clock: Arc<dyn Clock>) -> AccessControl {
+        let authorizer = RwLock::new(Arc::new(authorizer));
+        AccessControl { authorizer, version: AtomicU64::new(0), denials: Mutex::default(), early_requests: Complaints::default(), clock }
+    }
+
+    pub fn is_loaded(&self) -> bool {
+        self.version.load(Ordering::Acquire) > 0
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// Returns how often each principal was refused something.
+    pub fn denials(&self) -> BTreeMap<String, u64> {
+        self.denials.lock().clone()
+    }
+
+    fn authorizer(&self) -> Arc<Authorizer> {
+        Arc::clone(&self.authorizer.read())
+    }
+
+    pub(super) fn authorize(&self, ctx: &RequestContext, action: &Action<'_>) -> Result<(), ErrorCode> {
+        // The version is read first, so that an old decision is never remembered under a new one.
+        let version = self.version.load(Ordering::Acquire);
+        let decide = || self.decide(ctx, action, version > 0);
+        match audit::shows_allowed() {
+            true => decide(),
+            false => ctx.connection.rights.check(version, &ctx.principal, action.operation, action.resource, decide),
+        }
+    }
+
+    fn decide(&self, ctx: &RequestContext, action: &Action<'_>, is_loaded: bool) -> Result<(), ErrorCode> {
+        let authorizer = self.authorizer();
+        if !is_loaded && !authorizer.is_super_user(&ctx.principal) {
+            return Err(self.refuse_early(ctx));
+        }
+        let host = host_text(ctx.client_address.ip());
+        let decision = authorizer.decide(&ctx.principal, &host, action.operation, action.resource);
+        audit::log(ctx, &host, action, decision);
+        if decision.is_allowed() {
+            return Ok(());
+        }
+        if action.logged == Logged::Always {
+            self.count_denial(&ctx.principal);
+        }
+        Err(denial(action.resource.resource_type))
+    }
+
+    pub(super) fn allows_any(&self, ctx: &RequestContext, operation: AclOperation, resource_type: ResourceType) -> bool {
+        self.is_loaded() && self.authorizer().allows_any(&ctx.principal, &host_text(ctx.client_address.ip()), operation, resource_type)
+    }
+
+    /// Returns the code that Kafka sends for its `AuthorizerNotReadyException`.
+    fn refuse_early(&self, ctx: &RequestContext) -> ErrorCode {
+        if self.early_requests.admit(self.clock.monotonic_ms()).is_some() {
+            let (api, principal, address) = (ctx.api.name(), &ctx.principal, ctx.client_address);
+            tracing::warn!(
+                "refused {api} of {principal} from {address}, because only super users are served until the ACLs are loaded; if that \
+                 is a node of this cluster, add it to super.users"
+            );
+        }
+        ErrorCode::UnknownServerError
+    }
+
+    fn count_denial(&self, principal: &Principal) {
+        let name = principal.to_string();
+        let mut denials = self.denials.lock();
+        let has_place = denials.len() < MAX_COUNTED_PRINCIPALS || denials.contains_key(&name);
+        *denials.entry(if has_place { name } else { OTHER_PRINCIPALS.to_owned() }).or_default() += 1;
+    }
+}
+
+fn denial(resource_type: ResourceType) -> ErrorCode {
+    match resource_type {
+        ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
+        ResourceType::Group => ErrorCode::GroupAuthorizationFailed,
+        ResourceType::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
+        ResourceType::DelegationToken | ResourceType::User => ErrorCode::DelegationTokenAuthorizationFailed,
+        ResourceType::Cluster | ResourceType::Any | ResourceType::Unknown => ErrorCode::ClusterAuthorizationFailed,
+    }
+}
+
+fn has_networks(image: &MetadataImage) -> bool {
+    image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_cidr_acls())
+}
+
+/// Warns once of the ACLs among `is_news` whose host is a network that matches no client.
+pub fn warn_of_inert_networks(image: &MetadataImage, is_news: impl Fn(&AccessControlEntry) -> bool) {
+    let entries = image.acls.entries.values();
+    let mut reasons = entries.filter_map(|entry| why_network_is_inert(&entry.host, has_networks(image)).filter(|_| is_news(entry)));
+    if let Some(reason) = reasons.next() {
+        match reasons.count() {
+            0 => tracing::warn!("an ACL has no effect: {reason}"),
+            more => tracing::warn!("{} ACLs have no effect; for one, {reason}", more + 1),
+        }
+    }
+}
+
+impl Publisher for AccessControl {
+    fn name(&self) -> &str {
+        "AccessControl"
+    }
+
+    /// All changes take effect together, so no request finds an ALLOW without the DENY before it.
+    fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        if self.is_loaded() && !delta.acls_changed() && !delta.features_changed() {
+            return;
+        }
+        let (before, after) = (&delta.image().acls.entries, &image.acls.entries);
+        let mut authorizer = Authorizer::clone(&self.authorizer());
+        authorizer.set_matches_networks(has_networks(image));
+        warn_of_inert_networks(image, |entry| !before.contains_key(&entry.id));
+        for id in before.keys().filter(|id| !after.contains_key(*id)) {
+            authorizer.remove(*id);
+        }
+        for entry in after.values().filter(|entry| before.get(&entry.id) != Some(entry)) {
+            authorizer.insert(entry.id, acl_of(entry));
+        }
+        *self.authorizer.write() = Arc::new(authorizer);
+        self.version.fetch_add(1, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_wire::common::clock::SystemClock;
+
+    #[test]
+    fn denials_of_too_many_principals_are_counted_together() {
+        let control = AccessControl::new(Authorizer::default(), SystemClock::shared());
+        (0..MAX_COUNTED_PRINCIPALS + 5).chain([0]).for_each(|user| control.count_denial(&Principal::user(user.to_string())));
+        let denials = control.denials();
+        assert_eq!((denials.len(), denials["User:0"], denials[OTHER_PRINCIPALS]), (MAX_COUNTED_PRINCIPALS + 1, 2, 5));
+    }
+}

@@ -1,0 +1,154 @@
+//! What the client of a request may do. Handlers ask `node.access(ctx)`, and the ACLs of the newest
+//! metadata decide. Source: `AuthHelper`.
+//!
+//! Invariant: without an authorizer everything is allowed, and a question costs one comparison.
+//! Invariant: a handler asks before it changes anything, and before it tells whether a name exists.
+//! What a node does for itself within its process is not a request, and needs no rights.
+//!
+//! Differs: Kafka leaves it to the active controller to judge a request that a broker forwards.
+//! Here the broker judges it too, because it may be that controller, or become it while the request
+//! waits. So all nodes need the same `super.users`.
+
+mod audit;
+mod control;
+pub mod groups;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use self::audit::{Action, Logged};
+pub use self::control::{AccessControl, warn_of_inert_networks};
+use ottla_log::metadata::image::ConfigResourceType;
+pub use ottla_security::acl::Resource;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::acls::{AclOperation, ResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+/// Returns whether a client may see the topic of this name.
+pub(crate) type TopicFilter = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+/// The rights of a request's client.
+#[derive(Clone, Copy)]
+pub struct Access<'a> {
+    /// `None` if everything is allowed.
+    control: Option<&'a Arc<AccessControl>>,
+    ctx: &'a RequestContext,
+    logged: Logged,
+    references: usize,
+}
+
+impl<'a> Access<'a> {
+    pub(crate) fn new(control: Option<&'a Arc<AccessControl>>, ctx: &'a RequestContext) -> Access<'a> {
+        Access { control, ctx, logged: Logged::Always, references: 1 }
+    }
+
+    /// For questions whose denial refuses nothing: they filter a list, or another right will do.
+    pub fn quietly(self) -> Access<'a> {
+        Access { logged: Logged::IfAllowed, ..self }
+    }
+
+    /// For questions after which the client does not use the resource.
+    pub fn silently(self) -> Access<'a> {
+        Access { logged: Logged::Never, ..self }
+    }
+
+    /// Tells the audit log for how many partitions a question is asked.
+    pub(crate) fn for_partitions(self, count: usize) -> Access<'a> {
+        Access { references: count, ..self }
+    }
+
+    /// Returns an access that allows everything if the client may do `operation` on the cluster.
+    pub fn or_on_cluster(self, operation: AclOperation) -> Access<'a> {
+        Access { control: self.control.filter(|_| !self.quietly().may(operation, Resource::CLUSTER)), ..self }
+    }
+
+    /// Returns whether any question can be denied.
+    pub fn is_restricted(self) -> bool {
+        self.control.is_some()
+    }
+
+    /// Returns what the answers depend on besides the principal: the version of the ACLs and the
+    /// client's host. Returns `None` if everything is allowed.
+    pub(crate) fn basis(self) -> Option<(u64, IpAddr)> {
+        self.control.map(|control| (control.version(), self.ctx.client_address.ip()))
+    }
+
+    /// Returns the error for the client if it may not do this.
+    #[inline]
+    pub fn check(self, operation: AclOperation, resource: Resource<'_>) -> Result<(), ErrorCode> {
+        match self.control {
+            None => Ok(()),
+            Some(control) => control.authorize(self.ctx, &Action { operation, resource, references: self.references, logged: self.logged }),
+        }
+    }
+
+    #[inline]
+    pub fn may(self, operation: AclOperation, resource: Resource<'_>) -> bool {
+        self.check(operation, resource).is_ok()
+    }
+
+    /// Returns a check for resources of one type that logs a denied name once, however often a
+    /// request repeats it.
+    fn once_for_each_name(self, operation: AclOperation) -> impl FnMut(Resource<'_>) -> Result<(), ErrorCode> {
+        let mut denied = BTreeMap::new();
+        move |resource| match denied.get(resource.name) {
+            Some(error) => Err(*error),
+            None => self.check(operation, resource).map_err(|error| *denied.entry(resource.name.to_owned()).or_insert(error)),
+        }
+    }
+
+    /// Checks every topic, so that the audit log names all that are denied.
+    pub fn check_topics(self, operation: AclOperation, names: impl IntoIterator<Item: AsRef<str>>) -> Result<(), ErrorCode> {
+        let mut result = Ok(());
+        if self.is_restricted() {
+            let mut check = self.once_for_each_name(operation);
+            names.into_iter().for_each(|name| result = result.and(check(Resource::topic(name.as_ref()))));
+        }
+        result
+    }
+
+    /// Checks an operation on the configs of a resource. The caller refuses unknown types.
+    pub fn check_configs(self, operation: AclOperation, resource_type: i8, name: &str) -> Result<(), ErrorCode> {
+        use ConfigResourceType::*;
+        match ConfigResourceType::from_code(resource_type) {
+            Some(Topic) => self.check(operation, Resource::topic(name)),
+            Some(Group) => self.check(operation, Resource::group(name)),
+            Some(Broker | BrokerLogger | ClientMetrics) => self.check(operation, Resource::CLUSTER),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes the items on whose resource the client may not do `operation`, and returns them.
+    pub fn take_denied<T>(self, operation: AclOperation, items: &mut Vec<T>, resource: impl Fn(&T) -> Resource<'_>) -> Vec<T> {
+        let mut check = self.once_for_each_name(operation);
+        if self.is_restricted() { items.extract_if(.., |item| check(resource(item)).is_err()).collect() } else { Vec::new() }
+    }
+
+    /// Removes the items that the client may not describe.
+    pub fn hide<T>(self, items: &mut Vec<T>, resource: impl Fn(&T) -> Resource<'_>) {
+        self.take_denied(AclOperation::Describe, items, resource);
+    }
+
+    /// Returns whether the client may do `operation` on at least one resource of this type.
+    pub fn may_on_any(self, operation: AclOperation, resource_type: ResourceType) -> bool {
+        self.control.is_none_or(|control| control.allows_any(self.ctx, operation, resource_type))
+    }
+
+    /// Returns a bit for each operation that the client may do on a resource (KIP-430).
+    pub fn operations(self, resource: Resource<'_>) -> i32 {
+        let allowed = resource.resource_type.operations().iter().filter(|&&operation| self.silently().may(operation, resource));
+        allowed.fold(0, |bits, operation| bits | 1 << operation.code())
+    }
+
+    /// As [`Access::operations`]. A client that may not describe the cluster learns none of them.
+    pub fn cluster_operations(self) -> i32 {
+        if self.may(AclOperation::Describe, Resource::CLUSTER) { self.operations(Resource::CLUSTER) } else { 0 }
+    }
+
+    /// Returns a filter for work that outlives the request, or `None` if no topic is hidden.
+    pub fn visible_topics(self) -> Option<TopicFilter> {
+        let (control, ctx) = (Arc::clone(self.control?), self.ctx.clone());
+        Some(Arc::new(move |name| Access::new(Some(&control), &ctx).quietly().may(AclOperation::Describe, Resource::topic(name))))
+    }
+}

@@ -1,0 +1,222 @@
+//! What handlers work with. [`Node`] contains the parts that every node has, and [`Broker`] the
+//! parts of a node that stores topics.
+//!
+//! A broker's listener gives its handlers the `Broker`, and a controller's listener gives them only
+//! the `Node`. So a handler that a controller serves cannot depend on topics, which a node with
+//! only the controller's role does not have.
+//!
+//! Invariant: the types of the fields know neither `Node` nor `Broker`. If a field needs another
+//! part, it receives it when it is created or called. So it can be tested and used without a whole
+//! node.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use ottla_control_plane::authentication::Authentication;
+use ottla_control_plane::backup_state::Backups;
+use ottla_control_plane::balancing::desk::Desk;
+use ottla_control_plane::balancing::status::Board;
+use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
+use ottla_control_plane::controller_link::heartbeat_connections::HeartbeatConnections;
+use ottla_control_plane::quorum::ControllerHandle;
+use ottla_log::internal::damage::report::DamageReport;
+use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_replication::append_queue::AppendQueue;
+use ottla_replication::replicas::Replicas;
+use ottla_server_common::complaints::Complaints;
+use ottla_server_common::request_context::{ListenerKind, RequestContext};
+use ottla_server_common::tasks::spawn_blocking;
+use ottla_tiered_storage::report::BackupReport;
+use ottla_tiering::Tiering;
+use ottla_wire::common::clock::Clock;
+use tokio::sync::{Notify, watch};
+
+use super::access::{Access, AccessControl};
+use super::coordinators::add_partitions_to_txn::AddPartitionsToTxn;
+use super::coordinators::group::GroupCoordinator;
+use super::coordinators::producer_ids::ProducerIds;
+use super::coordinators::share::ShareCoordinator;
+use super::coordinators::share_persister::SharePersister;
+use super::coordinators::streams_topics::StreamsTopics;
+use super::coordinators::topics_in_creation::TopicsInCreation;
+use super::coordinators::transaction::TransactionCoordinator;
+use super::dispatch::ListenerApis;
+use super::fetch_session::FetchSessions;
+use super::inter_broker::InterBroker;
+use super::metrics::Metrics;
+use super::metrics::telemetry::Telemetry;
+use super::net::request_memory::RequestMemory;
+use super::quota::Quotas;
+use super::rejected_records::RejectedRecords;
+use super::remote_reads::RemoteReads;
+use super::schema_validation::SchemaValidation;
+use super::share::SharePartitions;
+use crate::net::follower_connections::FollowerConnections;
+
+/// What every node has in each of its roles. Every field synchronises itself.
+pub struct Node {
+    /// Returns the APIs that a kind of listener serves.
+    pub apis_on: fn(ListenerKind) -> &'static ListenerApis,
+    /// The current configs; see [`Node::config`].
+    pub dynamic_config: Arc<DynamicConfig>,
+    pub authentication: Arc<Authentication>,
+    /// Where the balancer meets the brokers, while this node is the active controller.
+    pub balancer_desk: Desk,
+    pub balancer_status: Board,
+    pub clock: Arc<dyn Clock>,
+    pub cluster_id: String,
+    pub controller: ControllerHandle,
+    /// The brokers that send their heartbeats to this node.
+    pub heartbeat_connections: HeartbeatConnections,
+    pub follower_connections: Arc<FollowerConnections>,
+    pub metadata: Arc<MetadataCache>,
+    /// `None` if the node has no authorizer; see [`Node::access`].
+    pub access_control: Option<Arc<AccessControl>>,
+    pub quotas: Arc<Quotas>,
+    /// The memory that large requests share, if it is limited.
+    pub request_memory: Option<RequestMemory>,
+    /// Decides which warnings about malformed requests the log gets.
+    pub complaints: Complaints,
+    pub rejected_records: RejectedRecords,
+    /// Whether the cluster has a subscription to client metrics. [`Telemetry`] keeps it current.
+    pub has_telemetry_subscriptions: Arc<AtomicBool>,
+    pub metrics: Metrics,
+    /// Becomes true when the node stops serving.
+    pub shutdown: watch::Sender<bool>,
+    /// Becomes true when the node's part in the quorum has ended. Until then the controllers'
+    /// listeners stay open, because other nodes copy the metadata log from here.
+    pub quorum_ended: watch::Sender<bool>,
+}
+
+impl Node {
+    /// Returns the current configs.
+    pub fn config(&self) -> Arc<BrokerConfig> {
+        self.dynamic_config.current()
+    }
+
+    /// Returns the newest metadata.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.metadata.image()
+    }
+
+    /// Returns what the client of a request may do.
+    pub fn access<'a>(&'a self, ctx: &'a RequestContext) -> Access<'a> {
+        Access::new(self.access_control.as_ref(), ctx)
+    }
+
+    pub fn node_id(&self) -> i32 {
+        self.dynamic_config.static_config().node_id
+    }
+
+    /// Returns whether a request names a cluster, and not the one of this node.
+    pub fn is_other_cluster(&self, cluster_id: Option<&str>) -> bool {
+        cluster_id.is_some_and(|id| id != self.cluster_id)
+    }
+
+    /// Returns a signal that becomes true when the node stops serving.
+    pub fn shutdown_signal(&self) -> watch::Receiver<bool> {
+        self.shutdown.subscribe()
+    }
+
+    /// Returns whether the node is about to end.
+    pub fn is_stopping(&self) -> bool {
+        *self.shutdown.borrow()
+    }
+
+    /// Tells listeners, connections and periodic work to end.
+    pub fn begin_shutdown(&self) {
+        self.shutdown.send_replace(true);
+    }
+}
+
+/// What a node has in addition if it is a broker: topics, and the coordinators that store their
+/// state in topics.
+pub struct Broker {
+    pub node: Arc<Node>,
+    pub replicas: Arc<Replicas>,
+    pub backups: Option<Arc<Backups>>,
+    pub fetch_sessions: FetchSessions,
+    pub producer_ids: Arc<ProducerIds>,
+    pub groups: Arc<GroupCoordinator>,
+    pub streams_topics: Arc<StreamsTopics>,
+    pub topics_in_creation: Arc<TopicsInCreation>,
+    pub transactions: Arc<TransactionCoordinator>,
+    pub add_partitions_to_txn: AddPartitionsToTxn,
+    /// The other brokers of the cluster.
+    pub inter_broker: Arc<InterBroker>,
+    /// Wakes the task that moves replicas to other directories.
+    pub replica_moves: Notify,
+    pub telemetry: Arc<Telemetry>,
+    pub share_coordinator: Arc<ShareCoordinator>,
+    pub share_persister: Arc<SharePersister>,
+    pub shares: Arc<SharePartitions>,
+    pub append_queue: AppendQueue,
+    pub schema_validation: Arc<SchemaValidation>,
+    /// `None` without `remote.log.storage.system.enable`.
+    pub tiering: Option<Arc<Tiering>>,
+    pub remote_reads: Option<Arc<RemoteReads>>,
+}
+
+/// Lets the handlers of a broker use the fields of its node directly, such as `broker.clock`.
+impl Deref for Broker {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
+    }
+}
+
+impl Broker {
+    pub async fn damage_report(&self) -> DamageReport {
+        let replicas = Arc::clone(&self.replicas);
+        let report = spawn_blocking(move || replicas.host().repairs.report(replicas.log_dirs(), replicas.host().clock.now_ms()));
+        report.await.unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)))
+    }
+
+    pub fn backup_status(&self) -> Option<BackupReport> {
+        self.backups.as_deref().map(Backups::report)
+    }
+
+    /// Returns whether the cluster has share groups (KIP-932).
+    pub fn share_groups_enabled(&self) -> bool {
+        self.image().features.level("share.version") >= 1
+    }
+
+    /// Returns whether other brokers are there that can take over this one's partitions.
+    pub fn has_successors(&self) -> bool {
+        self.image().cluster.brokers.values().any(|broker| broker.id != self.node_id() && broker.is_active())
+    }
+}
+
+/// The part of the node that a listener gives to its handlers.
+#[derive(Clone)]
+pub enum Role {
+    Broker(Arc<Broker>),
+    Controller(Arc<Node>),
+}
+
+impl Role {
+    pub fn node(&self) -> &Arc<Node> {
+        match self {
+            Role::Broker(broker) => &broker.node,
+            Role::Controller(node) => node,
+        }
+    }
+
+    /// Returns a signal that becomes true when the listeners that lead to this role close.
+    pub fn shutdown_signal(&self) -> watch::Receiver<bool> {
+        match self {
+            Role::Broker(broker) => broker.shutdown_signal(),
+            Role::Controller(node) => node.quorum_ended.subscribe(),
+        }
+    }
+
+    pub fn listener_kind(&self) -> ListenerKind {
+        match self {
+            Role::Broker(_) => ListenerKind::Broker,
+            Role::Controller(_) => ListenerKind::Controller,
+        }
+    }
+}

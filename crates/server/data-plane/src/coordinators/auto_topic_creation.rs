@@ -1,0 +1,186 @@
+//! Creates topics because a client needs them: a topic that a metadata request names and that does
+//! not exist, or the topic in which a coordinator keeps its state. Source:
+//! `AutoTopicCreationManager`.
+//!
+//! Invariant: one request to the controller is under way for a topic, however many clients ask.
+//!
+//! Differs: Kafka answers the first request with UNKNOWN_TOPIC_OR_PARTITION while it creates the
+//! topic. This broker waits briefly if the controller is well, so the client need not ask again.
+
+use std::sync::Arc;
+
+use ottla_control_plane::config::BrokerConfig;
+use ottla_server_common::request_context::RequestContext;
+use ottla_server_common::tasks::{boxed, is_stopping};
+use ottla_wire::common::topic_name;
+use ottla_wire::protocol::acls::AclOperation::Create;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_wire::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use crate::access::Resource;
+use crate::context::Broker;
+
+/// Asks for the controller's default number of partitions or replicas.
+const NONE: i16 = -1;
+
+/// Begins to create those of `names` that may be created, with the broker's defaults, and waits
+/// briefly for them to be in the metadata image. Returns the others, each with the reason.
+///
+/// The rights and the quota of the `client` that named the topics apply. It is `None` for the
+/// coordinators' topics, because the broker creates those for itself.
+pub async fn create(broker: &Arc<Broker>, client: Option<&RequestContext>, names: &[&str]) -> Vec<(String, ErrorCode)> {
+    create_with(broker, client, names, &[]).await
+}
+
+/// As [`create`], and sets these configs on the new topics.
+pub(crate) async fn create_with(
+    broker: &Arc<Broker>,
+    client: Option<&RequestContext>,
+    names: &[&str],
+    configs: &[(&str, &str)],
+) -> Vec<(String, ErrorCode)> {
+    let access = client.map(|ctx| broker.access(ctx).or_on_cluster(Create));
+    let (mut creatable, mut refused) = (Vec::new(), Vec::new());
+    for &name in names {
+        let allowed = access.map_or(Ok(()), |access| access.check(Create, Resource::topic(name)));
+        match allowed.and_then(|()| topic_name::validate(name).map_err(|_| ErrorCode::InvalidTopicException)) {
+            Ok(()) => creatable.push(name),
+            Err(error) => refused.push((name.to_owned(), error)),
+        }
+    }
+    let (ended, end) = watch::channel(());
+    let ends = broker.topics_in_creation.begin(&mut creatable, &end);
+    if !creatable.is_empty() {
+        let config = broker.config();
+        let mut request = CreateTopicsRequest {
+            topics: creatable.iter().map(|name| creatable_topic(&config, name)).collect(),
+            timeout_ms: config.request_timeout_ms,
+            ..Default::default()
+        };
+        for topic in &mut request.topics {
+            topic.configs.extend(configs.iter().map(|&(name, value)| topic_config(name, value.to_owned())));
+        }
+        let controller = client.map_or_else(|| broker.controller.clone(), |ctx| broker.controller.on_behalf_of(ctx));
+        let quota = client.and_then(|ctx| broker.quotas.topic_creation(ctx));
+        let (in_creation, mut shutdown) = (Arc::clone(&broker.topics_in_creation), broker.shutdown_signal());
+        let names: Vec<String> = creatable.into_iter().map(str::to_owned).collect();
+        tokio::spawn(boxed(async move {
+            tokio::select! {
+                biased;
+                () = async { drop(shutdown.wait_for(is_stopping).await) } => {}
+                response = controller.create_topics(request, quota) => log_results(response),
+            }
+            in_creation.end(&names);
+            drop(ended);
+        }));
+    }
+    if !ends.is_empty() {
+        let all_have_ended = async {
+            for mut end in ends {
+                let _ = end.changed().await;
+            }
+        };
+        broker.controller.wait_briefly(all_have_ended).await;
+    }
+    refused
+}
+
+fn log_results(response: CreateTopicsResponse) {
+    for result in response.topics {
+        match ErrorCode::from_code(result.error_code) {
+            ErrorCode::None => info!("created topic {} because it was asked for", result.name),
+            // Another request has created the topic in the meantime.
+            ErrorCode::TopicAlreadyExists => {}
+            code => {
+                let text = result.error_message.as_deref().unwrap_or(code.message());
+                warn!("topic {} could not be created: {} ({text})", result.name, code.name());
+            }
+        }
+    }
+}
+
+/// Returns the number of partitions, the number of replicas and the configs for a topic of which
+/// only the name is known.
+fn creatable_topic(config: &BrokerConfig, name: &str) -> CreatableTopic {
+    let (num_partitions, replication_factor, configs) = match name {
+        topic_name::CONSUMER_OFFSETS => (
+            config.offsets_topic_num_partitions,
+            config.offsets_topic_replication_factor,
+            vec![
+                ("cleanup.policy", "compact".to_owned()),
+                ("compression.type", "producer".to_owned()),
+                ("segment.bytes", config.offsets_topic_segment_bytes.to_string()),
+            ],
+        ),
+        topic_name::TRANSACTION_STATE => (
+            config.transaction_state_log_num_partitions,
+            config.transaction_state_log_replication_factor,
+            vec![
+                ("cleanup.policy", "compact".to_owned()),
+                ("compression.type", "uncompressed".to_owned()),
+                ("min.insync.replicas", config.transaction_state_log_min_isr.to_string()),
+                ("segment.bytes", config.transaction_state_log_segment_bytes.to_string()),
+                ("unclean.leader.election.enable", "false".to_owned()),
+            ],
+        ),
+        topic_name::SHARE_GROUP_STATE => {
+            let setting = |name: &str| config.long(&format!("share.coordinator.state.topic.{name}"));
+            (
+                i32::try_from(setting("num.partitions")).unwrap_or(i32::MAX),
+                i16::try_from(setting("replication.factor")).unwrap_or(i16::MAX),
+                vec![
+                    ("cleanup.policy", "delete".to_owned()),
+                    ("compression.type", "producer".to_owned()),
+                    ("min.insync.replicas", setting("min.isr").to_string()),
+                    ("retention.ms", "-1".to_owned()),
+                    ("segment.bytes", setting("segment.bytes").to_string()),
+                ],
+            )
+        }
+        // The controller has its own defaults. The broker's settings replace them only if an
+        // operator has set them.
+        _ => {
+            let is_set = |name: &str| config.originals().contains_key(name);
+            let partitions = if is_set("num.partitions") { config.num_partitions } else { i32::from(NONE) };
+            let replicas = if is_set("default.replication.factor") { config.default_replication_factor } else { i32::from(NONE) };
+            (partitions, i16::try_from(replicas).unwrap_or(i16::MAX), Vec::new())
+        }
+    };
+    let configs = configs.into_iter().map(|(name, value)| topic_config(name, value)).collect();
+    CreatableTopic { name: name.to_owned(), num_partitions, replication_factor, configs, ..Default::default() }
+}
+
+fn topic_config(name: &str, value: String) -> CreatableTopicConfig {
+    CreatableTopicConfig { name: name.to_owned(), value: Some(value), ..Default::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    fn config(pairs: &[(&str, &str)]) -> BrokerConfig {
+        let properties = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect::<BTreeMap<_, _>>();
+        BrokerConfig::from_properties(&properties).expect("valid")
+    }
+
+    #[test]
+    fn a_topic_of_a_client_has_the_controllers_defaults_unless_the_broker_sets_its_own() {
+        let topic = creatable_topic(&config(&[]), "t");
+        assert_eq!((topic.num_partitions, topic.replication_factor, topic.configs.len()), (-1, -1, 0));
+        let topic = creatable_topic(&config(&[("num.partitions", "4"), ("default.replication.factor", "2")]), "t");
+        assert_eq!((topic.num_partitions, topic.replication_factor), (4, 2));
+    }
+
+    #[test]
+    fn a_coordinators_topic_has_the_coordinators_configs() {
+        let topic = creatable_topic(&config(&[("offsets.topic.num.partitions", "5")]), "__consumer_offsets");
+        assert_eq!((topic.num_partitions, topic.replication_factor), (5, 1));
+        let configs: Vec<_> = topic.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref().unwrap_or(""))).collect();
+        assert_eq!(configs, [("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", "104857600")]);
+    }
+}

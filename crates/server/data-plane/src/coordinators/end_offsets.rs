@@ -1,0 +1,101 @@
+//! Asks the leaders of partitions, on this broker or others, where their partitions end. Source:
+//! `NetworkPartitionMetadataClient` (KIP-1226).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_log::storage::log::LATEST_TIMESTAMP;
+use ottla_replication::replicas::Replicas;
+use ottla_server_common::tasks::boxed;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use tokio::task::JoinSet;
+
+use crate::inter_broker::{InterBroker, Leader};
+
+/// Each partition with its high watermark.
+pub(crate) type EndOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
+
+/// Returns the high watermarks of partitions.
+pub async fn end_offsets(brokers: &Arc<InterBroker>, replicas: &Replicas, partitions: BTreeSet<TopicPartition>) -> EndOffsets {
+    let mut ends = EndOffsets::new();
+    let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+    for it in partitions {
+        match brokers.leader(&it.topic, it.partition) {
+            Some(Leader::ThisBroker) => {
+                let log = replicas.partition(&it.topic, it.partition).and_then(|partition| partition.leader_log(-1));
+                ends.insert(it, log.map(|log| log.high_watermark()));
+            }
+            Some(Leader::Other(broker)) => elsewhere.entry(broker).or_default().push(it),
+            None => drop(ends.insert(it, Err(ErrorCode::LeaderNotAvailable))),
+        }
+    }
+    let mut asking = JoinSet::new();
+    for (broker, partitions) in elsewhere {
+        let brokers = Arc::clone(brokers);
+        asking.spawn(boxed(async move {
+            let response = brokers.call(broker, &request(&partitions)).await;
+            ends_of(partitions, response)
+        }));
+    }
+    ends.extend(asking.join_all().await.into_iter().flatten());
+    ends
+}
+
+fn request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
+    let partition = |it: &TopicPartition| {
+        let wanted = ListOffsetsPartition {
+            partition_index: it.partition,
+            current_leader_epoch: -1,
+            timestamp: LATEST_TIMESTAMP,
+            ..Default::default()
+        };
+        (it.topic.clone(), wanted)
+    };
+    let topic = |(name, partitions)| ListOffsetsTopic { name, partitions, ..Default::default() };
+    ListOffsetsRequest {
+        replica_id: -1,
+        topics: by_topic(partitions.iter().map(partition)).into_iter().map(topic).collect(),
+        ..Default::default()
+    }
+}
+
+fn ends_of(partitions: Vec<TopicPartition>, response: Result<ListOffsetsResponse, ErrorCode>) -> EndOffsets {
+    let missing = response.as_ref().err().copied().unwrap_or(ErrorCode::UnknownTopicOrPartition);
+    let mut ends: EndOffsets = partitions.into_iter().map(|it| (it, Err(missing))).collect_map();
+    for topic in response.into_iter().flat_map(|response| response.topics) {
+        for it in topic.partitions {
+            if let Some(end) = ends.get_mut(&TopicPartition::new(topic.name.clone(), it.partition_index)) {
+                *end = ErrorCode::from_code(it.error_code).into_result().map(|()| it.offset);
+            }
+        }
+    }
+    ends
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_wire::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+
+    #[test]
+    fn partitions_without_an_answer_have_an_error() {
+        let partitions: Vec<TopicPartition> = (0..3).map(|it| TopicPartition::new("t", it)).collect();
+        let partition = |partition_index, error: ErrorCode| ListOffsetsPartitionResponse {
+            partition_index,
+            error_code: error.code(),
+            offset: 7,
+            ..Default::default()
+        };
+        let answered = vec![partition(0, ErrorCode::None), partition(1, ErrorCode::NotLeaderOrFollower)];
+        let topics = vec![ListOffsetsTopicResponse { name: "t".to_owned(), partitions: answered, ..Default::default() }];
+        let ends = ends_of(partitions.clone(), Ok(ListOffsetsResponse { topics, ..Default::default() }));
+        let expected = [Ok(7), Err(ErrorCode::NotLeaderOrFollower), Err(ErrorCode::UnknownTopicOrPartition)];
+        assert_eq!(ends.into_values().collect::<Vec<_>>(), expected);
+        let ends = ends_of(partitions, Err(ErrorCode::NetworkException));
+        assert_eq!(ends.into_values().collect::<Vec<_>>(), [Err(ErrorCode::NetworkException); 3]);
+    }
+}

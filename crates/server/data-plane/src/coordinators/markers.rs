@@ -1,0 +1,221 @@
+//! Writes the markers that end transactions: to the partitions that this broker leads, and through
+//! their leaders to all others. Sources: `TransactionMarkerChannelManager`,
+//! `KafkaApis.handleWriteTxnMarkersRequest`.
+//!
+//! The coordinator tries again whatever is reported with an error, so that a marker finds the new
+//! leader after a failover. Its epoch is in each marker, and a partition that has seen a later one
+//! refuses the marker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_coordinator::runtime::TransactionMarker;
+use ottla_log::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend};
+use ottla_replication::partition::Partition;
+use ottla_replication::replicas::Replicas;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::{TopicPartition, by_topic, with_each};
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use ottla_wire::protocol::messages::write_txn_markers_response::WritableTxnMarkerPartitionResult;
+use ottla_wire::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+
+use super::group::GroupCoordinator;
+use super::log::marker_batch;
+use crate::inter_broker::InterBroker;
+use crate::inter_broker::batches::{BatchedCall, Batches};
+
+/// An error code for each partition of a marker.
+pub(crate) type MarkerResults = Vec<(TopicPartition, ErrorCode)>;
+
+/// Writes markers. Shared as an `Arc`.
+pub(crate) struct MarkerWriter {
+    replicas: Arc<Replicas>,
+    groups: Arc<GroupCoordinator>,
+    clock: Arc<dyn Clock>,
+    /// How long a marker may take to be replicated.
+    timeout: Duration,
+    others: Arc<Batches<SentMarker>>,
+}
+
+impl MarkerWriter {
+    pub(super) fn new(
+        replicas: Arc<Replicas>,
+        groups: Arc<GroupCoordinator>,
+        clock: Arc<dyn Clock>,
+        timeout: Duration,
+        brokers: Arc<InterBroker>,
+    ) -> MarkerWriter {
+        MarkerWriter { replicas, groups, clock, timeout, others: Batches::new(brokers) }
+    }
+
+    /// Writes a marker to partitions, whichever brokers lead them. A partition that was deleted
+    /// needs no marker.
+    pub(super) async fn write(&self, marker: TransactionMarker, partitions: BTreeSet<TopicPartition>) -> MarkerResults {
+        let image = self.replicas.image();
+        let (mut results, mut here) = (Vec::new(), Vec::new());
+        let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+        for it in partitions {
+            match image.topics.partition(&it.topic, it.partition).map(|partition| partition.leader) {
+                None => results.push((it, ErrorCode::None)),
+                Some(leader) if leader == self.replicas.broker_id() => here.push(it),
+                Some(leader) if leader < 0 => results.push((it, ErrorCode::LeaderNotAvailable)),
+                Some(leader) => elsewhere.entry(leader).or_default().push(it),
+            }
+        }
+        let sent: Vec<_> =
+            elsewhere.into_iter().map(|(leader, partitions)| self.others.submit(leader, SentMarker { marker, partitions })).collect();
+        if !here.is_empty() {
+            results.extend(self.write_here(vec![(marker, here)]).await.into_iter().flatten());
+        }
+        for answer in sent {
+            // Partitions without a result get the marker again.
+            results.extend(answer.await.unwrap_or_default());
+        }
+        results
+    }
+
+    /// Writes markers to partitions that this broker leads. Returns the results of each marker. All
+    /// markers are appended before this waits for their replication.
+    pub(crate) async fn write_here(&self, markers: Vec<(TransactionMarker, Vec<TopicPartition>)>) -> Vec<MarkerResults> {
+        let mut results = vec![Vec::new(); markers.len()];
+        let (mut appended, mut of_groups) = (Vec::new(), Vec::new());
+        for (at, (marker, partitions)) in markers.into_iter().enumerate() {
+            for it in partitions {
+                if it.topic == topic_name::CONSUMER_OFFSETS {
+                    let ended = self.groups.end_transaction(it.partition, marker);
+                    of_groups.push((at, it, ended));
+                    continue;
+                }
+                match self.append(&marker, &it) {
+                    Ok((partition, info)) => appended.push((at, it, partition, info)),
+                    Err(error) => results[at].push((it, error)),
+                }
+            }
+        }
+        for (at, it, ended) in of_groups {
+            results[at].push((it, ended.await.err().unwrap_or(ErrorCode::None)));
+        }
+        let deadline = tokio::time::Instant::now() + self.timeout;
+        for (at, it, partition, info) in appended {
+            let committed = partition.committed(info.last_offset + 1, info.last_leader_epoch);
+            let outcome = tokio::time::timeout_at(deadline, committed).await.unwrap_or(Err(ErrorCode::RequestTimedOut));
+            results[at].push((it, outcome.err().unwrap_or(ErrorCode::None)));
+        }
+        results
+    }
+
+    fn append(&self, marker: &TransactionMarker, it: &TopicPartition) -> Result<(Arc<Partition>, AppendInfo), ErrorCode> {
+        let partition = self.replicas.partition(&it.topic, it.partition)?;
+        partition.check_disk()?;
+        let batch = marker_batch(marker, self.clock.now_ms())?.finish().map_err(|error| error.error_code())?;
+        let transaction = AppendTransaction { version: marker.transaction_version, ..AppendTransaction::default() };
+        let append = LeaderAppend { origin: AppendOrigin::Coordinator, transaction };
+        let appended = partition.append_as_leader(&batch, append, -1).map_err(|error| {
+            tracing::info!(partition = %it, %error, "a transaction marker was refused");
+            error.error_code()
+        })?;
+        Ok((partition, appended))
+    }
+}
+
+/// A marker on its way to the broker that leads its partitions.
+struct SentMarker {
+    marker: TransactionMarker,
+    partitions: Vec<TopicPartition>,
+}
+
+impl SentMarker {
+    fn all(self, error: ErrorCode) -> MarkerResults {
+        with_each(self.partitions, |_| error)
+    }
+}
+
+impl BatchedCall for SentMarker {
+    type Request = WriteTxnMarkersRequest;
+    type Answer = MarkerResults;
+
+    /// The response names only the producer.
+    fn conflicts_with(&self, other: &SentMarker) -> bool {
+        self.marker.producer_id == other.marker.producer_id
+    }
+
+    fn request(calls: &[SentMarker]) -> WriteTxnMarkersRequest {
+        let marker = |SentMarker { marker, partitions }: &SentMarker| {
+            let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
+            let topic = |(name, partition_indexes)| WritableTxnMarkerTopic { name, partition_indexes, ..Default::default() };
+            WritableTxnMarker {
+                producer_id: marker.producer_id,
+                producer_epoch: marker.producer_epoch,
+                transaction_result: marker.commit,
+                topics: topics.into_iter().map(topic).collect(),
+                coordinator_epoch: marker.coordinator_epoch,
+                transaction_version: i8::try_from(marker.transaction_version).unwrap_or(i8::MAX),
+                ..Default::default()
+            }
+        };
+        WriteTxnMarkersRequest { markers: calls.iter().map(marker).collect(), ..Default::default() }
+    }
+
+    fn answer(self, response: Result<&WriteTxnMarkersResponse, ErrorCode>) -> MarkerResults {
+        let of_producer = |response: &WriteTxnMarkersResponse| {
+            let results = response.markers.iter().filter(|it| it.producer_id == self.marker.producer_id);
+            let partitions = results.flat_map(|it| &it.topics).flat_map(|topic| {
+                let result = |it: &WritableTxnMarkerPartitionResult| {
+                    (TopicPartition::new(topic.name.clone(), it.partition_index), ErrorCode::from_code(it.error_code))
+                };
+                topic.partitions.iter().map(result).collect::<Vec<_>>()
+            });
+            partitions.collect_map()
+        };
+        match response.map(of_producer) {
+            Ok(errors) => {
+                let error = |it: &TopicPartition| errors.get(it).copied().unwrap_or(ErrorCode::NetworkException);
+                with_each(self.partitions, error)
+            }
+            // From a partition this code means that it has no data of the transaction. Here no
+            // partition was asked.
+            Err(ErrorCode::UnsupportedVersion) => self.all(ErrorCode::NetworkException),
+            Err(error) => self.all(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::inter_broker::mock::{Mock, PEER};
+    use ottla_wire::protocol::messages::write_txn_markers_response::{WritableTxnMarkerResult, WritableTxnMarkerTopicResult};
+
+    #[tokio::test]
+    async fn a_marker_reaches_another_broker() {
+        let mock = Mock::start(|request: WriteTxnMarkersRequest| async move {
+            let [marker] = request.markers.as_slice() else { panic!("one marker was sent") };
+            assert_eq!((marker.producer_id, marker.producer_epoch, marker.coordinator_epoch, marker.transaction_version), (7, 1, 3, 2));
+            assert!(marker.transaction_result);
+            let partition = |partition_index| {
+                let error = if partition_index == 1 { ErrorCode::NotLeaderOrFollower } else { ErrorCode::None };
+                WritableTxnMarkerPartitionResult { partition_index, error_code: error.code(), ..Default::default() }
+            };
+            let topic = |topic: &WritableTxnMarkerTopic| WritableTxnMarkerTopicResult {
+                name: topic.name.clone(),
+                // The last one is missing.
+                partitions: topic.partition_indexes.iter().copied().filter(|it| *it < 2).map(partition).collect(),
+                ..Default::default()
+            };
+            let topics = marker.topics.iter().map(topic).collect();
+            let result = WritableTxnMarkerResult { producer_id: marker.producer_id, topics, ..Default::default() };
+            WriteTxnMarkersResponse { markers: vec![result], ..Default::default() }
+        })
+        .await;
+        let marker = TransactionMarker { producer_id: 7, producer_epoch: 1, coordinator_epoch: 3, commit: true, transaction_version: 2 };
+        let partitions: Vec<TopicPartition> = (0..3).map(|partition| TopicPartition::new("t", partition)).collect();
+        let batches = Batches::new(Arc::clone(&mock.brokers));
+        let results = batches.submit(PEER, SentMarker { marker, partitions: partitions.clone() }).await.expect("results");
+        let errors = [ErrorCode::None, ErrorCode::NotLeaderOrFollower, ErrorCode::NetworkException];
+        assert_eq!(results, partitions.into_iter().zip(errors).collect::<Vec<_>>());
+    }
+}

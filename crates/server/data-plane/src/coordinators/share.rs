@@ -1,0 +1,236 @@
+//! The share coordinator on this broker. It passes each request to a shard that keeps its state in
+//! one partition of `__share_group_state`, and deletes the parts of these logs that are no longer
+//! needed. Source: `ShareCoordinatorService`.
+//!
+//! The coordinator learns from the metadata which partitions this broker leads ([`Publisher`]), as
+//! the group coordinator does. It must be registered after [`Replicas`], because it reads the
+//! partitions of [`Replicas`].
+//!
+//! Every `share.coordinator.state.topic.prune.interval.ms` the coordinator deletes the redundant
+//! records at the beginning of each partition's log.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ottla_control_plane::config::BrokerConfig;
+use ottla_coordinator::runtime::{Effects, Runtime};
+use ottla_coordinator::share::{
+    ReadState, ShareCoordinatorConfig, SharePartitionKey, ShareShard, ShareStateError, StateSummary, WriteState,
+};
+use ottla_coordinator::timers::Now;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_replication::replicas::Replicas;
+use ottla_server_common::tasks::boxed;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::log::CoordinatorLog;
+
+type Answer<T> = Result<(T, ottla_coordinator::share::Effects), ShareStateError>;
+
+/// The share coordinator. The parts of the broker share it in an `Arc`.
+pub struct ShareCoordinator {
+    runtime: Arc<Runtime<ShareShard, CoordinatorLog>>,
+    replicas: Arc<Replicas>,
+    num_partitions: i32,
+    writes: AtomicU64,
+    /// The offset at which each partition's log now begins, as of its last pruning.
+    pruned: Mutex<BTreeMap<i32, i64>>,
+    tasks: tokio::runtime::Handle,
+}
+
+impl ShareCoordinator {
+    /// Returns a coordinator without shards; it adds them when it receives the first metadata. The
+    /// caller must be within a tokio runtime.
+    pub fn new(config: &BrokerConfig, clock: Arc<dyn Clock>, replicas: Arc<Replicas>) -> Arc<ShareCoordinator> {
+        let log = Arc::new(CoordinatorLog {
+            topic: topic_name::SHARE_GROUP_STATE,
+            replicas: Arc::clone(&replicas),
+            clock: Arc::clone(&clock),
+            compression: u8::try_from(config.long("share.coordinator.state.topic.compression.codec"))
+                .ok()
+                .and_then(Compression::from_id)
+                .unwrap_or(Compression::None),
+            load_buffer_bytes: usize::try_from(config.long("share.coordinator.load.buffer.size")).unwrap_or(1).max(1),
+        });
+        let shard_config = ShareCoordinatorConfig {
+            update_records_per_snapshot: i32::try_from(config.long("share.coordinator.snapshot.update.records.per.snapshot"))
+                .unwrap_or(i32::MAX),
+            cold_partition_snapshot_interval_ms: config.long("share.coordinator.cold.partition.snapshot.interval.ms"),
+        };
+        let write_timeout_ms = u64::try_from(config.long("share.coordinator.write.timeout.ms")).unwrap_or(0);
+        let new_shard = move |_| ShareShard::new(shard_config.clone());
+        let coordinator = Arc::new(ShareCoordinator {
+            runtime: Arc::new(Runtime::new(log, clock, write_timeout_ms, new_shard)),
+            replicas,
+            num_partitions: i32::try_from(config.long("share.coordinator.state.topic.num.partitions")).unwrap_or(i32::MAX),
+            writes: AtomicU64::new(0),
+            pruned: Mutex::default(),
+            tasks: tokio::runtime::Handle::current(),
+        });
+        let interval_ms = u64::try_from(config.long("share.coordinator.state.topic.prune.interval.ms")).unwrap_or(u64::MAX);
+        coordinator.tasks.spawn(boxed(prune_regularly(Arc::downgrade(&coordinator), Duration::from_millis(interval_ms))));
+        coordinator
+    }
+
+    /// Returns whether the topic for the states exists.
+    pub fn topic_exists(&self) -> bool {
+        self.replicas.image().topics.topic(topic_name::SHARE_GROUP_STATE).is_some()
+    }
+
+    /// Returns the partition of `__share_group_state` that keeps the state of a share partition.
+    pub(super) fn partition_for(&self, key: &SharePartitionKey) -> i32 {
+        let image = self.replicas.image();
+        let count = image.topics.topic(topic_name::SHARE_GROUP_STATE).map(|topic| topic.partition_count());
+        key.coordinator_partition(count.and_then(|count| i32::try_from(count).ok()).unwrap_or(self.num_partitions))
+    }
+
+    /// Returns whether the cluster has the partition.
+    pub(super) fn has_topic_partition(&self, key: &SharePartitionKey) -> bool {
+        self.replicas.image().topics.topic_by_id(key.topic_id).is_some_and(|topic| topic.partition(key.partition).is_some())
+    }
+
+    /// Runs an operation of a shard. `what` names the operation in the text of an error from the
+    /// runtime.
+    async fn write<T: Send + 'static>(
+        &self,
+        key: SharePartitionKey,
+        what: &str,
+        operation: impl FnOnce(&mut ShareShard, Now, SharePartitionKey, bool) -> Answer<T> + Send + 'static,
+    ) -> Result<T, ShareStateError> {
+        let partition = self.partition_for(&key);
+        let topic_exists = self.has_topic_partition(&key);
+        let answer = self.runtime.write(partition, move |shard, now| match operation(shard, now, key, topic_exists) {
+            Ok((answer, effects)) => Ok((Ok(answer), effects)),
+            Err(refused) => Ok((Err(refused), Effects::default())),
+        });
+        answer.await.unwrap_or_else(|code| Err(unable(what, code)))
+    }
+
+    /// See [`ShareShard::initialize_state`].
+    pub async fn initialize(&self, key: SharePartitionKey, state_epoch: i32, start_offset: i64) -> Result<(), ShareStateError> {
+        let operation = move |shard: &mut ShareShard, now, key, exists| {
+            shard.initialize_and_fence(now, key, state_epoch, start_offset, exists).map(|effects| ((), effects))
+        };
+        self.write(key, "initialize", operation).await
+    }
+
+    /// See [`ShareShard::read_state`].
+    pub async fn read(&self, key: SharePartitionKey, leader_epoch: i32) -> Result<ReadState, ShareStateError> {
+        self.write(key, "read", move |shard, now, key, exists| shard.read_state(now, key, leader_epoch, exists)).await
+    }
+
+    /// See [`ShareShard::write_state`].
+    pub async fn write_state(&self, key: SharePartitionKey, write: WriteState) -> Result<(), ShareStateError> {
+        self.writes.fetch_add(1, Ordering::Relaxed);
+        let operation =
+            move |shard: &mut ShareShard, now, key, exists| shard.write_state(now, key, write, exists).map(|effects| ((), effects));
+        self.write(key, "write", operation).await
+    }
+
+    /// See [`ShareShard::delete_state`].
+    pub async fn delete(&self, key: SharePartitionKey) -> Result<(), ShareStateError> {
+        let operation = move |shard: &mut ShareShard, _, key, exists| shard.delete_state(key, exists).map(|effects| ((), effects));
+        self.write(key, "delete", operation).await
+    }
+
+    /// See [`ShareShard::read_state_summary`].
+    pub async fn read_summary(&self, key: SharePartitionKey) -> Result<StateSummary, ShareStateError> {
+        let (partition, topic_exists) = (self.partition_for(&key), self.has_topic_partition(&key));
+        let summary = self.runtime.read_committed(partition, move |view| Some(view.committed.read_state_summary(&key, topic_exists)));
+        summary.await.unwrap_or_else(|code| Err(unable("read", code)))
+    }
+
+    /// Removes the states of deleted topics, in the background.
+    fn forget_topics(&self, topic_ids: Vec<Uuid>) {
+        let topic_ids = Arc::new(topic_ids);
+        for partition in self.runtime.partitions() {
+            let (runtime, topic_ids) = (Arc::clone(&self.runtime), Arc::clone(&topic_ids));
+            self.tasks.spawn(boxed(async move {
+                let forgotten = runtime.write(partition, move |shard, _| Ok(((), shard.on_topics_deleted(&topic_ids)))).await;
+                if let Err(error) = forgotten {
+                    tracing::warn!(partition, %error, "could not delete the share group states of deleted topics");
+                }
+            }));
+        }
+    }
+
+    /// Returns the number of writes that were requested since the start.
+    pub fn writes(&self) -> u64 {
+        self.writes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the offset at which each partition's log now begins, for the partitions that were
+    /// pruned.
+    pub fn pruned(&self) -> BTreeMap<i32, i64> {
+        self.pruned.lock().clone()
+    }
+
+    /// Deletes the redundant records at the beginning of each partition's log.
+    async fn prune(&self) {
+        let pruned = self.pruned();
+        for partition in self.runtime.partitions() {
+            let Ok(Some(offset)) = self.runtime.read(partition, ShareShard::last_redundant_offset).await else { continue };
+            if pruned.get(&partition) == Some(&offset) {
+                continue;
+            }
+            let log = self.replicas.partition(topic_name::SHARE_GROUP_STATE, partition);
+            match log.and_then(|log| log.delete_records(offset)) {
+                Ok(_) => {
+                    self.pruned.lock().insert(partition, offset);
+                }
+                Err(error) => tracing::warn!(partition, offset, %error, "the share group state could not be pruned"),
+            }
+        }
+    }
+}
+
+fn unable(what: &str, code: ErrorCode) -> ShareStateError {
+    ShareStateError { code, message: format!("Unable to {what} share group state: {}", code.message()) }
+}
+
+async fn prune_regularly(coordinator: Weak<ShareCoordinator>, interval: Duration) {
+    loop {
+        tokio::time::sleep(interval).await;
+        let Some(coordinator) = coordinator.upgrade() else { return };
+        coordinator.prune().await;
+    }
+}
+
+impl Publisher for ShareCoordinator {
+    fn name(&self) -> &str {
+        "ShareCoordinator"
+    }
+
+    fn publish(&self, delta: &MetadataDelta, _image: &Arc<MetadataImage>) {
+        let mut deleted = Vec::new();
+        for topic in delta.deleted_topics() {
+            if topic.name == topic_name::SHARE_GROUP_STATE {
+                topic.partitions.keys().for_each(|&partition| self.runtime.unload(partition));
+            } else {
+                deleted.push(topic.id);
+            }
+        }
+        for (topic, changes) in delta.changed_topics().filter(|(topic, _)| topic.name == topic_name::SHARE_GROUP_STATE) {
+            for &partition in &changes.partitions {
+                match topic.partition(partition) {
+                    Some(registration) if registration.leader == self.replicas.broker_id() => {
+                        self.runtime.load(partition, registration.leader_epoch);
+                    }
+                    _ => self.runtime.unload(partition),
+                }
+            }
+        }
+        if !deleted.is_empty() {
+            self.forget_topics(deleted);
+        }
+    }
+}

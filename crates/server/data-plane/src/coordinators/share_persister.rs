@@ -1,0 +1,180 @@
+//! Reads and writes the states of share partitions at their coordinator, on this broker or another
+//! one (KIP-932). Sources: `DefaultStatePersister`, `PersisterStateManager`.
+//!
+//! Each method asks again while the coordinator is not available, because it may be moving to
+//! another broker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_coordinator::share::{ReadState, SharePartitionKey, ShareStateError, StateSummary, WriteState};
+use ottla_wire::common::topic_name;
+use ottla_wire::internal::Backoff;
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest,
+    WriteShareGroupStateRequest, delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
+    read_share_group_state_request as read, read_share_group_state_summary_request as summary, write_share_group_state_request as write,
+};
+
+use super::share::ShareCoordinator;
+use crate::inter_broker::{InterBroker, Leader};
+
+/// The first pause between two attempts. Each later one is twice as long.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::MAX);
+/// All attempts take about 13 seconds, which is longer than a broker's default session.
+const ATTEMPTS: u32 = 9;
+
+/// The coordinators of all share partitions. Shared as an `Arc`.
+pub struct SharePersister {
+    coordinator: Arc<ShareCoordinator>,
+    brokers: Arc<InterBroker>,
+}
+
+/// Takes the result of the only partition out of a response.
+macro_rules! result_of {
+    ($response:expr) => {
+        $response.results.into_iter().flat_map(|topic| topic.partitions).next().ok_or(ShareStateError::from(ErrorCode::UnknownServerError))
+    };
+}
+
+impl SharePersister {
+    pub fn new(coordinator: Arc<ShareCoordinator>, brokers: Arc<InterBroker>) -> Arc<SharePersister> {
+        Arc::new(SharePersister { coordinator, brokers })
+    }
+
+    /// Creates a state, or resets it with a higher state epoch.
+    pub(crate) async fn initialize(&self, key: &SharePartitionKey, state_epoch: i32, start_offset: i64) -> Result<(), ShareStateError> {
+        with_retries(|| self.try_initialize(key, state_epoch, start_offset)).await
+    }
+
+    async fn try_initialize(&self, key: &SharePartitionKey, state_epoch: i32, start_offset: i64) -> Result<(), ShareStateError> {
+        let Leader::Other(broker) = self.coordinator_of(key)? else {
+            return self.coordinator.initialize(key.clone(), state_epoch, start_offset).await;
+        };
+        let partition = initialize::PartitionData { partition: key.partition, state_epoch, start_offset, ..Default::default() };
+        let topic = initialize::InitializeStateData { topic_id: key.topic_id, partitions: vec![partition], ..Default::default() };
+        let request = InitializeShareGroupStateRequest { group_id: key.group_id.clone(), topics: vec![topic], ..Default::default() };
+        let result = result_of!(self.call(broker, &request).await?)?;
+        self.check(key, result.error_code, result.error_message)
+    }
+
+    /// Reads a state for the partition's leader with this epoch, which fences earlier leaders.
+    pub(crate) async fn read(&self, key: &SharePartitionKey, leader_epoch: i32) -> Result<ReadState, ShareStateError> {
+        with_retries(|| self.try_read(key, leader_epoch)).await
+    }
+
+    async fn try_read(&self, key: &SharePartitionKey, leader_epoch: i32) -> Result<ReadState, ShareStateError> {
+        let Leader::Other(broker) = self.coordinator_of(key)? else {
+            return self.coordinator.read(key.clone(), leader_epoch).await;
+        };
+        let partition = read::PartitionData { partition: key.partition, leader_epoch, ..Default::default() };
+        let topic = read::ReadStateData { topic_id: key.topic_id, partitions: vec![partition], ..Default::default() };
+        let request = ReadShareGroupStateRequest { group_id: key.group_id.clone(), topics: vec![topic], ..Default::default() };
+        let result = result_of!(self.call(broker, &request).await?)?;
+        self.check(key, result.error_code, result.error_message)?;
+        Ok(ReadState {
+            state_epoch: result.state_epoch,
+            start_offset: result.start_offset,
+            state_batches: result.state_batches.iter().map(Into::into).collect(),
+        })
+    }
+
+    /// Writes what the partition's leader reports.
+    pub(crate) async fn write(&self, key: &SharePartitionKey, state: &WriteState) -> Result<(), ShareStateError> {
+        with_retries(|| self.try_write(key, state)).await
+    }
+
+    async fn try_write(&self, key: &SharePartitionKey, state: &WriteState) -> Result<(), ShareStateError> {
+        let Leader::Other(broker) = self.coordinator_of(key)? else {
+            return self.coordinator.write_state(key.clone(), state.clone()).await;
+        };
+        let partition = write::PartitionData {
+            partition: key.partition,
+            state_epoch: state.state_epoch,
+            leader_epoch: state.leader_epoch,
+            start_offset: state.start_offset,
+            delivery_complete_count: state.delivery_complete_count,
+            state_batches: state.state_batches.iter().map(Into::into).collect(),
+            ..Default::default()
+        };
+        let topic = write::WriteStateData { topic_id: key.topic_id, partitions: vec![partition], ..Default::default() };
+        let request = WriteShareGroupStateRequest { group_id: key.group_id.clone(), topics: vec![topic], ..Default::default() };
+        let result = result_of!(self.call(broker, &request).await?)?;
+        self.check(key, result.error_code, result.error_message)
+    }
+
+    /// Deletes a state, if there is one.
+    pub(crate) async fn delete(&self, key: &SharePartitionKey) -> Result<(), ShareStateError> {
+        with_retries(|| self.try_delete(key)).await
+    }
+
+    async fn try_delete(&self, key: &SharePartitionKey) -> Result<(), ShareStateError> {
+        let Leader::Other(broker) = self.coordinator_of(key)? else {
+            return self.coordinator.delete(key.clone()).await;
+        };
+        let partition = delete::PartitionData { partition: key.partition, ..Default::default() };
+        let topic = delete::DeleteStateData { topic_id: key.topic_id, partitions: vec![partition], ..Default::default() };
+        let request = DeleteShareGroupStateRequest { group_id: key.group_id.clone(), topics: vec![topic], ..Default::default() };
+        let result = result_of!(self.call(broker, &request).await?)?;
+        self.check(key, result.error_code, result.error_message)
+    }
+
+    /// Reads how far a group has got.
+    pub async fn read_summary(&self, key: &SharePartitionKey) -> Result<StateSummary, ShareStateError> {
+        with_retries(|| self.try_read_summary(key)).await
+    }
+
+    async fn try_read_summary(&self, key: &SharePartitionKey) -> Result<StateSummary, ShareStateError> {
+        let Leader::Other(broker) = self.coordinator_of(key)? else {
+            return self.coordinator.read_summary(key.clone()).await;
+        };
+        let partition = summary::PartitionData { partition: key.partition, leader_epoch: -1, ..Default::default() };
+        let topic = summary::ReadStateSummaryData { topic_id: key.topic_id, partitions: vec![partition], ..Default::default() };
+        let request = ReadShareGroupStateSummaryRequest { group_id: key.group_id.clone(), topics: vec![topic], ..Default::default() };
+        let result = result_of!(self.call(broker, &request).await?)?;
+        self.check(key, result.error_code, result.error_message)?;
+        Ok(StateSummary {
+            state_epoch: result.state_epoch,
+            leader_epoch: result.leader_epoch,
+            start_offset: result.start_offset,
+            delivery_complete_count: result.delivery_complete_count,
+        })
+    }
+
+    fn coordinator_of(&self, key: &SharePartitionKey) -> Result<Leader, ShareStateError> {
+        let leader = self.brokers.leader(topic_name::SHARE_GROUP_STATE, self.coordinator.partition_for(key));
+        leader.ok_or_else(|| ErrorCode::CoordinatorNotAvailable.into())
+    }
+
+    async fn call<R: Request>(&self, broker: i32, request: &R) -> Result<R::Response, ShareStateError> {
+        self.brokers.call(broker, request).await.map_err(ShareStateError::from)
+    }
+
+    /// Returns another coordinator's error, if it is one.
+    fn check(&self, key: &SharePartitionKey, error_code: i16, message: Option<String>) -> Result<(), ShareStateError> {
+        let code = match ErrorCode::from_code(error_code) {
+            ErrorCode::None => return Ok(()),
+            // The coordinator has not read the newest metadata yet.
+            ErrorCode::UnknownTopicOrPartition if self.coordinator.has_topic_partition(key) => ErrorCode::CoordinatorNotAvailable,
+            code => code,
+        };
+        Err(ShareStateError { code, message: message.filter(|it| !it.is_empty()).unwrap_or_else(|| code.message().to_owned()) })
+    }
+}
+
+/// Repeats a request while its error says that the coordinator is not available now.
+async fn with_retries<T, F: Future<Output = Result<T, ShareStateError>>>(mut request: impl FnMut() -> F) -> Result<T, ShareStateError> {
+    let is_retriable = |code| {
+        use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator};
+        matches!(code, CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator | NetworkException)
+    };
+    for failures in 0..ATTEMPTS - 1 {
+        match request().await {
+            Err(error) if is_retriable(error.code) => tokio::time::sleep(PAUSES.exact(failures)).await,
+            other => return other,
+        }
+    }
+    request().await
+}

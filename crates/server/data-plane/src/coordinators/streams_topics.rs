@@ -1,0 +1,163 @@
+//! Creates the internal topics of Kafka Streams applications when a heartbeat finds that they are
+//! missing. The heartbeat does not wait for the topics; a later one finds them. Source:
+//! `AutoTopicCreationManager.createStreamsInternalTopics`, `ExpiringErrorCache`.
+//!
+//! Invariant: there is at most one request to the controller for a topic at a time, and no new one
+//! before the topic's last error has expired. So the heartbeats of many members do not flood the
+//! controller.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, MutexGuard};
+
+use ottla_control_plane::quorum::ControllerHandle;
+use ottla_controller::PartitionChangeQuota;
+use ottla_server_common::request_context::RequestContext;
+use ottla_server_common::tasks::boxed;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::CreateTopicsRequest;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+
+/// The largest number of errors that are remembered. The errors that expire first make room for new
+/// ones.
+const MAX_ERRORS: usize = 1000;
+
+/// Creates topics, and remembers which are being created and which could not be created.
+pub struct StreamsTopics {
+    controller: ControllerHandle,
+    clock: Arc<dyn Clock>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    in_flight: HashSet<String>,
+    errors: HashMap<String, TopicError>,
+}
+
+#[derive(Debug)]
+struct TopicError {
+    /// In monotonic milliseconds.
+    expires_ms: u64,
+    text: String,
+}
+
+impl StreamsTopics {
+    pub fn new(controller: ControllerHandle, clock: Arc<dyn Clock>) -> StreamsTopics {
+        StreamsTopics { controller, clock, state: Mutex::default() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // If a thread panicked with the lock, the worst result is a topic that is not requested
+        // again.
+        self.state.lock()
+    }
+
+    /// Returns the errors of those of these topics that could not be created recently, by name.
+    pub fn errors(&self, topics: &[String]) -> Vec<(String, String)> {
+        self.state().errors(topics, self.clock.monotonic_ms())
+    }
+
+    /// Asks the controller to create the topics of `request` on behalf of the client of `ctx`,
+    /// within its `quota`. The function does not wait for the answer. Errors are remembered for
+    /// `keep_ms`.
+    pub fn create(self: &Arc<Self>, ctx: &RequestContext, quota: Option<PartitionChangeQuota>, request: CreateTopicsRequest, keep_ms: u64) {
+        let topics = self.state().begin(request.topics, self.clock.monotonic_ms());
+        if topics.is_empty() {
+            return;
+        }
+        let (this, controller, principal) = (Arc::clone(self), self.controller.on_behalf_of(ctx), Arc::clone(&ctx.principal));
+        tokio::spawn(boxed(async move {
+            let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+            tracing::info!(%principal, topics = names.join(", "), "creating internal topics of a streams group");
+            let response = controller.create_topics(CreateTopicsRequest { topics, ..request }, quota).await;
+            let mut errors = Vec::new();
+            for result in response.topics {
+                let code = ErrorCode::from_code(result.error_code);
+                if code != ErrorCode::None {
+                    let text = result.error_message.filter(|text| !text.is_empty()).unwrap_or_else(|| code.message().to_owned());
+                    tracing::warn!("internal topic {} could not be created: {} ({text})", result.name, code.name());
+                    errors.push((result.name, text));
+                }
+            }
+            this.state().done(&names, errors, this.clock.monotonic_ms(), keep_ms);
+        }));
+    }
+}
+
+impl State {
+    fn errors(&self, topics: &[String], now_ms: u64) -> Vec<(String, String)> {
+        let error = |name: &String| self.errors.get(name).filter(|error| error.expires_ms > now_ms).map(|error| error.text.clone());
+        topics.iter().filter_map(|name| Some((name.clone(), error(name)?))).collect()
+    }
+
+    /// Returns those of these topics that must be requested now. The caller must report the result
+    /// to [`State::done`].
+    fn begin(&mut self, topics: Vec<CreatableTopic>, now_ms: u64) -> Vec<CreatableTopic> {
+        let State { in_flight, errors } = self;
+        let has_failed = |name: &str| errors.get(name).is_some_and(|error| error.expires_ms > now_ms);
+        topics.into_iter().filter(|topic| !has_failed(&topic.name) && in_flight.insert(topic.name.clone())).collect()
+    }
+
+    /// Notes that these topics have been requested, with these errors as the result.
+    fn done(&mut self, asked: &[String], errors: Vec<(String, String)>, now_ms: u64, keep_ms: u64) {
+        for name in asked {
+            self.in_flight.remove(name);
+        }
+        self.errors.retain(|_, error| error.expires_ms > now_ms);
+        for (name, text) in errors {
+            if self.errors.len() >= MAX_ERRORS
+                && let Some(first) = self.errors.iter().min_by_key(|(_, error)| error.expires_ms).map(|(name, _)| name.clone())
+            {
+                self.errors.remove(&first);
+            }
+            self.errors.insert(name, TopicError { expires_ms: now_ms.saturating_add(keep_ms), text });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn topics(names: &[&str]) -> Vec<CreatableTopic> {
+        names.iter().map(|name| CreatableTopic { name: (*name).to_owned(), ..Default::default() }).collect()
+    }
+
+    fn names(topics: &[CreatableTopic]) -> Vec<String> {
+        topics.iter().map(|topic| topic.name.clone()).collect()
+    }
+
+    #[test]
+    fn a_topic_is_asked_for_once_at_a_time() {
+        let mut state = State::default();
+        let first = names(&state.begin(topics(&["a", "b"]), 0));
+        assert_eq!(first, ["a", "b"]);
+        assert_eq!(names(&state.begin(topics(&["b", "c"]), 0)), ["c"]);
+        state.done(&first, Vec::new(), 0, 10);
+        assert_eq!(names(&state.begin(topics(&["b"]), 0)), ["b"]);
+    }
+
+    #[test]
+    fn an_error_holds_until_it_expires() {
+        let mut state = State::default();
+        let asked = names(&state.begin(topics(&["a"]), 0));
+        let error = ("a".to_owned(), "no".to_owned());
+        state.done(&asked, vec![error.clone()], 0, 10);
+        assert_eq!(state.errors(&asked, 9), [error]);
+        assert!(state.begin(topics(&["a"]), 9).is_empty());
+        assert!(state.errors(&asked, 10).is_empty());
+        assert_eq!(names(&state.begin(topics(&["a"]), 10)), ["a"]);
+    }
+
+    #[test]
+    fn errors_do_not_pile_up() {
+        let mut state = State::default();
+        for number in 0..2 * MAX_ERRORS {
+            state.done(&[], vec![(number.to_string(), String::new())], number as u64, 1_000_000);
+        }
+        assert_eq!(state.errors.len(), MAX_ERRORS);
+        assert!(state.errors(&["0".to_owned()], 0).is_empty());
+    }
+}

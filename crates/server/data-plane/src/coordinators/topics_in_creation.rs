@@ -1,0 +1,50 @@
+//! The topics that this broker has asked the controller to create on demand, and has no answer for
+//! yet. Source: `inflightTopics` of `DefaultAutoTopicCreationManager`.
+
+use std::collections::HashMap;
+
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::watch;
+
+/// A channel that closes when a request to the controller has ended.
+type End = watch::Receiver<()>;
+
+#[derive(Debug, Default)]
+pub struct TopicsInCreation(Mutex<HashMap<String, End>>);
+
+impl TopicsInCreation {
+    /// Leaves in `names` the topics that the caller must ask for, in a request that ends with `end`.
+    /// Returns the ends of the requests for all the names.
+    pub(super) fn begin(&self, names: &mut Vec<&str>, end: &End) -> Vec<End> {
+        let (mut topics, mut ends) = (self.0.lock(), Vec::new());
+        names.retain(|&name| {
+            let under_way = topics.entry(name.to_owned()).or_insert_with(|| end.clone());
+            ends.push(under_way.clone());
+            under_way.same_channel(end)
+        });
+        ends
+    }
+
+    pub(super) fn end(&self, names: &[String]) {
+        let mut topics = self.0.lock();
+        names.iter().for_each(|name| drop(topics.remove(name)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_is_asked_for_once_at_a_time() {
+        let topics = TopicsInCreation::default();
+        let to_ask_for = |mut names: Vec<&'static str>| {
+            assert_eq!(names.len(), topics.begin(&mut names, &watch::channel(()).1).len());
+            names
+        };
+        assert_eq!(to_ask_for(vec!["a"]), ["a"]);
+        assert_eq!(to_ask_for(vec!["a", "b"]), ["b"]);
+        topics.end(&["a".to_owned()]);
+        assert_eq!(to_ask_for(vec!["a", "b"]), ["a"]);
+    }
+}

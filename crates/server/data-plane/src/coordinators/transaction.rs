@@ -1,0 +1,309 @@
+//! The transaction coordinator on this broker. It passes each request to a shard that keeps its
+//! state in one partition of `__transaction_state`. Source: `TransactionCoordinator`.
+//!
+//! The coordinator learns from the metadata which partitions this broker leads, as the group
+//! coordinator does. It must be registered after [`Replicas`] and the group coordinator.
+//!
+//! Invariant: the result of every marker that a shard wants written is reported to the shard, as
+//! long as the shard is on this broker.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ottla_control_plane::config::BrokerConfig;
+use ottla_coordinator::internal::confirmed;
+use ottla_coordinator::java_hash;
+use ottla_coordinator::runtime::Runtime;
+use ottla_coordinator::transaction::config::TransactionCoordinatorConfig;
+use ottla_coordinator::transaction::{
+    EndTransaction, Environment, InitProducerId, MarkersWritten, ProducerIdAndEpoch, TransactionFilter, TransactionMarkers,
+    TransactionShard, validate_init_producer_id,
+};
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::features::TRANSACTION_VERSION;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_replication::replicas::Replicas;
+use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::tasks::boxed;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_transactions_response::TransactionState as DescribedTransaction;
+use ottla_wire::protocol::messages::list_transactions_response::TransactionState as ListedTransaction;
+use tokio::sync::{Notify, mpsc};
+
+use super::group::GroupCoordinator;
+use super::log::CoordinatorLog;
+use super::markers::MarkerWriter;
+use super::producer_ids::ProducerIds;
+use crate::inter_broker::InterBroker;
+
+/// How long a report waits before it tries again to reach a shard that is still loading.
+const LOADING_BACKOFF: Duration = Duration::from_millis(20);
+
+type TransactionRuntime = Runtime<TransactionShard, CoordinatorLog>;
+
+/// The transaction coordinator. The parts of the broker share it in an `Arc`.
+pub struct TransactionCoordinator {
+    runtime: Arc<TransactionRuntime>,
+    config: TransactionCoordinatorConfig,
+    replicas: Arc<Replicas>,
+    markers: Arc<MarkerWriter>,
+    /// Notified when a transaction is complete.
+    completed: Arc<Notify>,
+}
+
+impl TransactionCoordinator {
+    /// Returns a coordinator without shards; it adds them when it receives the first metadata. The
+    /// caller must be within a tokio runtime.
+    pub fn new(
+        config: &BrokerConfig,
+        clock: Arc<dyn Clock>,
+        replicas: Arc<Replicas>,
+        groups: Arc<GroupCoordinator>,
+        producer_ids: Arc<ProducerIds>,
+        brokers: Arc<InterBroker>,
+    ) -> TransactionCoordinator {
+        let transaction_config = transaction_config(config);
+        let log = Arc::new(CoordinatorLog {
+            topic: topic_name::TRANSACTION_STATE,
+            replicas: Arc::clone(&replicas),
+            clock: Arc::clone(&clock),
+            compression: Compression::None,
+            load_buffer_bytes: usize::try_from(config.long("transaction.state.log.load.buffer.size")).unwrap_or(1).max(1),
+        });
+        let append_timeout = Duration::from_millis(transaction_config.append_timeout_ms);
+        let markers = Arc::new(MarkerWriter::new(Arc::clone(&replicas), groups, Arc::clone(&clock), append_timeout, brokers));
+        let (outbox, requested) = mpsc::unbounded_channel();
+        let environment: Arc<dyn Environment> =
+            Arc::new(BrokerEnvironment { producer_ids, replicas: Arc::clone(&replicas), markers: outbox });
+        let shard_config = transaction_config.clone();
+        let new_shard = move |_| TransactionShard::new(shard_config.clone(), Arc::clone(&environment));
+        let runtime = Arc::new(Runtime::new(log, clock, transaction_config.append_timeout_ms, new_shard));
+        let completed = Arc::new(Notify::new());
+        let num_partitions = transaction_config.state_log_num_partitions;
+        let partition_for = {
+            let replicas = Arc::clone(&replicas);
+            move |transactional_id: &str| partition_for(&replicas.image(), num_partitions, transactional_id)
+        };
+        let (writer, reported_to) = (Arc::clone(&markers), Arc::downgrade(&runtime));
+        tokio::spawn(boxed(write_requested(requested, writer, reported_to, Arc::clone(&completed), partition_for)));
+        TransactionCoordinator { runtime, config: transaction_config, replicas, markers, completed }
+    }
+
+    /// Returns the partition of `__transaction_state` to which a transactional id belongs. If the
+    /// topic does not exist yet, the configured number of partitions decides.
+    pub(crate) fn partition_for(&self, transactional_id: &str) -> i32 {
+        partition_for(&self.replicas.image(), self.config.state_log_num_partitions, transactional_id)
+    }
+
+    /// Handles InitProducerId with a transactional id. The error is COORDINATOR_LOAD_IN_PROGRESS if
+    /// it needs a producer id and none is left, because a shard cannot wait for one.
+    pub async fn init_producer_id(&self, request: InitProducerId) -> Result<ProducerIdAndEpoch, ErrorCode> {
+        validate_init_producer_id(&self.config, &request)?;
+        let partition = self.partition_for(&request.transactional_id);
+        self.runtime.write(partition, move |shard, now| shard.init_producer_id(now, &request)).await?
+    }
+
+    /// Adds partitions to a transaction. `client_version` is the transaction.version that the
+    /// client uses.
+    pub(crate) async fn add_partitions(
+        &self,
+        transactional_id: String,
+        producer: ProducerIdAndEpoch,
+        partitions: BTreeSet<TopicPartition>,
+        client_version: i16,
+    ) -> Result<(), ErrorCode> {
+        if transactional_id.is_empty() {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let partition = self.partition_for(&transactional_id);
+        let add = move |shard: &mut TransactionShard, now| {
+            let outcome = shard.add_partitions(now, &transactional_id, producer, &partitions, client_version);
+            confirmed(shard, &transactional_id, producer, outcome)
+        };
+        self.runtime.write(partition, add).await?
+    }
+
+    /// Checks whether the partitions belong to the producer's transaction. Returns an error code
+    /// for each.
+    pub(crate) async fn verify_partitions(
+        &self,
+        transactional_id: String,
+        producer: ProducerIdAndEpoch,
+        partitions: BTreeSet<TopicPartition>,
+    ) -> Vec<(TopicPartition, ErrorCode)> {
+        let all: Vec<TopicPartition> = partitions.iter().cloned().collect();
+        let partition = self.partition_for(&transactional_id);
+        let verified = self.runtime.read_committed(partition, move |view| {
+            // An older state could admit records to a transaction that is being ended.
+            view.stable(|shard| shard.verify_partitions(&transactional_id, producer, &partitions))
+        });
+        verified.await.unwrap_or_else(|error| all.into_iter().map(|partition| (partition, error)).collect())
+    }
+
+    /// Ends a transaction with the producer's decision. With transaction.version 2 it returns the
+    /// identity for the next transaction, otherwise none.
+    pub(crate) async fn end_transaction(&self, request: EndTransaction) -> Result<ProducerIdAndEpoch, ErrorCode> {
+        if request.transactional_id.is_empty() {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let partition = self.partition_for(&request.transactional_id);
+        let end = move |shard: &mut TransactionShard, now| {
+            let outcome = shard.end_transaction(now, &request);
+            confirmed(shard, &request.transactional_id, request.producer, outcome)
+        };
+        self.runtime.write(partition, end).await?
+    }
+
+    pub async fn list_transactions(&self, filter: TransactionFilter, now_ms: i64) -> Result<Vec<ListedTransaction>, ErrorCode> {
+        let filter = Arc::new(filter);
+        let of_partitions = side_by_side(self.runtime.partitions(), |partition| {
+            let filter = Arc::clone(&filter);
+            self.runtime.read_committed(partition, move |view| Some(view.committed.list_transactions(&filter, now_ms)))
+        });
+        let mut listed = Vec::new();
+        for of_partition in of_partitions.await {
+            match of_partition {
+                Ok(transactions) => listed.extend(transactions),
+                // Another broker leads this partition now, and lists its transactions.
+                Err(ErrorCode::NotCoordinator) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(listed)
+    }
+
+    pub async fn describe_transaction(&self, transactional_id: String) -> DescribedTransaction {
+        let failed = |transactional_id: String, error: ErrorCode| DescribedTransaction {
+            transactional_id,
+            error_code: error.code(),
+            ..DescribedTransaction::default()
+        };
+        if transactional_id.is_empty() {
+            return failed(transactional_id, ErrorCode::InvalidRequest);
+        }
+        let partition = self.partition_for(&transactional_id);
+        let id = transactional_id.clone();
+        let described = self.runtime.read_committed(partition, move |view| Some(view.committed.describe_transaction(&id))).await;
+        described.unwrap_or_else(|error| failed(transactional_id, error))
+    }
+
+    /// Writes markers for WriteTxnMarkers.
+    pub(crate) fn markers(&self) -> &MarkerWriter {
+        &self.markers
+    }
+
+    /// Returns a signal that is given whenever some transaction is complete. A task that waits for
+    /// a certain transaction must check whether it was that one.
+    pub(crate) fn completions(&self) -> &Notify {
+        &self.completed
+    }
+}
+
+impl Publisher for TransactionCoordinator {
+    fn name(&self) -> &str {
+        "TransactionCoordinator"
+    }
+
+    fn publish(&self, delta: &MetadataDelta, _image: &Arc<MetadataImage>) {
+        for topic in delta.deleted_topics().filter(|topic| topic.name == topic_name::TRANSACTION_STATE) {
+            topic.partitions.keys().for_each(|&partition| self.runtime.unload(partition));
+        }
+        for (topic, changes) in delta.changed_topics().filter(|(topic, _)| topic.name == topic_name::TRANSACTION_STATE) {
+            for &partition in &changes.partitions {
+                match topic.partition(partition) {
+                    Some(registration) if registration.leader == self.replicas.broker_id() => {
+                        self.runtime.load(partition, registration.leader_epoch);
+                    }
+                    _ => self.runtime.unload(partition),
+                }
+            }
+        }
+    }
+}
+
+fn partition_for(image: &MetadataImage, state_log_num_partitions: i32, transactional_id: &str) -> i32 {
+    let count = image.topics.topic(topic_name::TRANSACTION_STATE).map(|topic| topic.partition_count());
+    let count = count.and_then(|count| i32::try_from(count).ok()).unwrap_or(state_log_num_partitions);
+    java_hash::partition_for(transactional_id, count)
+}
+
+fn transaction_config(config: &BrokerConfig) -> TransactionCoordinatorConfig {
+    TransactionCoordinatorConfig {
+        max_timeout_ms: config.transaction_max_timeout_ms,
+        transactional_id_expiration_ms: i64::from(config.transactional_id_expiration_ms),
+        abort_timed_out_interval_ms: config.long("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+        remove_expired_interval_ms: config.long("transaction.remove.expired.transaction.cleanup.interval.ms"),
+        two_phase_commit_enable: config.value("transaction.two.phase.commit.enable").as_bool().unwrap_or(false),
+        state_log_num_partitions: config.transaction_state_log_num_partitions,
+        append_timeout_ms: u64::try_from(config.request_timeout_ms).unwrap_or(0),
+    }
+}
+
+/// What a shard uses of this broker.
+struct BrokerEnvironment {
+    producer_ids: Arc<ProducerIds>,
+    replicas: Arc<Replicas>,
+    markers: mpsc::UnboundedSender<TransactionMarkers>,
+}
+
+impl Environment for BrokerEnvironment {
+    fn next_producer_id(&self) -> Result<i64, ErrorCode> {
+        self.producer_ids.take()
+    }
+
+    fn transaction_version(&self) -> i16 {
+        self.replicas.image().features.level(TRANSACTION_VERSION)
+    }
+
+    fn write_markers(&self, markers: TransactionMarkers) {
+        // This fails only if the coordinator no longer exists, and then its shards do not exist
+        // either.
+        let _ = self.markers.send(markers);
+    }
+}
+
+/// Writes the markers that shards want written, and reports the results. The markers of different
+/// transactions are written concurrently. The function returns when the shards no longer exist.
+async fn write_requested(
+    mut requested: mpsc::UnboundedReceiver<TransactionMarkers>,
+    writer: Arc<MarkerWriter>,
+    runtime: Weak<TransactionRuntime>,
+    completed: Arc<Notify>,
+    partition_for: impl Fn(&str) -> i32,
+) {
+    while let Some(TransactionMarkers { transactional_id, marker, partitions }) = requested.recv().await {
+        let (writer, runtime, completed) = (Arc::clone(&writer), Weak::clone(&runtime), Arc::clone(&completed));
+        let partition = partition_for(&transactional_id);
+        tokio::spawn(boxed(async move {
+            let results = writer.write(marker, partitions).await;
+            report(&runtime, partition, MarkersWritten { transactional_id, marker, results }).await;
+            completed.notify_waiters();
+        }));
+    }
+}
+
+async fn report(runtime: &Weak<TransactionRuntime>, partition: i32, report: MarkersWritten) {
+    let report = Arc::new(report);
+    loop {
+        let Some(runtime) = runtime.upgrade() else { return };
+        let told = Arc::clone(&report);
+        let answer = runtime.write(partition, move |shard, now| Ok(((), shard.markers_written(now, &told)))).await;
+        drop(runtime);
+        match answer {
+            // The shard wanted the markers written while it was loading, and its load is not
+            // complete yet.
+            Err(ErrorCode::CoordinatorLoadInProgress) => tokio::time::sleep(LOADING_BACKOFF).await,
+            Err(error) => {
+                tracing::debug!(transactional_id = report.transactional_id, %error, "a report of markers did not arrive or changed nothing");
+                return;
+            }
+            Ok(()) => return,
+        }
+    }
+}

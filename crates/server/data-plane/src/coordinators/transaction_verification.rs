@@ -1,0 +1,157 @@
+//! Checks that a partition belongs to a producer's transaction before it takes the transaction's
+//! first records (KIP-890). Source: `ReplicaManager.handleProduceAppend`.
+//!
+//! An older client has added the partition with AddPartitionsToTxn, and this file asks the
+//! transaction coordinator whether it has. A newer client does not send that request, so this file
+//! adds the partition on its behalf. In both cases the append needs a guard that the log issued
+//! before the coordinator was asked. If the transaction ends in the meantime, the guard becomes
+//! invalid and the log refuses the records.
+//!
+//! Differs: while the producer's previous transaction is being completed, Kafka asks the
+//! coordinator again every `add.partitions.to.txn.retry.backoff.ms`. This broker also asks again as
+//! soon as a transaction that it coordinates is complete.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use ottla_coordinator::transaction::ProducerIdAndEpoch;
+use ottla_log::storage::log::VerificationGuard;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::add_partitions_to_txn::AddPartitions;
+use crate::context::Broker;
+
+/// How a client takes part in transactions, as the version of its request shows. Source:
+/// `TransactionSupportedOperation`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TransactionSupport {
+    /// The client knows INVALID_TXN_STATE, but no later error.
+    DefaultError,
+    /// The client knows TRANSACTION_ABORTABLE.
+    AbortableError,
+    /// The client's partitions join the transaction with their first records.
+    AddPartition,
+}
+
+impl TransactionSupport {
+    pub(crate) fn of_produce(version: i16) -> TransactionSupport {
+        TransactionSupport::of(version, 11)
+    }
+
+    pub(crate) fn of_txn_offset_commit(version: i16) -> TransactionSupport {
+        TransactionSupport::of(version, 4)
+    }
+
+    fn of(version: i16, first_with_abortable: i16) -> TransactionSupport {
+        match version {
+            _ if version > first_with_abortable => TransactionSupport::AddPartition,
+            _ if version == first_with_abortable => TransactionSupport::AbortableError,
+            _ => TransactionSupport::DefaultError,
+        }
+    }
+
+    fn adds_partitions(self) -> bool {
+        self == TransactionSupport::AddPartition
+    }
+}
+
+/// The result for one partition: the guard for the append, or `None` if the partition already
+/// belongs to the open transaction.
+pub(crate) type Verified = Result<Option<VerificationGuard>, ErrorCode>;
+
+/// Returns whether the log must refuse records of a transaction that is not verified
+/// (`transaction.partition.verification.enable`).
+pub(crate) fn is_required(broker: &Broker) -> bool {
+    broker.config().value("transaction.partition.verification.enable").as_bool().unwrap_or(true)
+}
+
+/// Checks that the partitions belong to the producer's transaction, or adds them. Each partition
+/// comes with the sequence number of its batch. If no check is required, the result is empty.
+pub(crate) async fn verify(
+    broker: &Broker,
+    transactional_id: &str,
+    producer: ProducerIdAndEpoch,
+    partitions: &[(TopicPartition, i32)],
+    support: TransactionSupport,
+) -> HashMap<TopicPartition, Verified> {
+    if !support.adds_partitions() && !is_required(broker) {
+        return HashMap::new();
+    }
+    let config = broker.config();
+    let millis = |name: &str| Duration::from_millis(u64::try_from(config.long(name)).unwrap_or(0));
+    let backoff = millis("add.partitions.to.txn.retry.backoff.ms");
+    let patience = millis("add.partitions.to.txn.retry.backoff.max.ms").min(millis("request.timeout.ms"));
+    let deadline = tokio::time::Instant::now() + patience;
+    loop {
+        // This comes before the coordinator is asked, so that no completion is missed in the
+        // meantime.
+        let mut completed = std::pin::pin!(broker.transactions.completions().notified());
+        completed.as_mut().enable();
+        let verified = verify_once(broker, transactional_id, producer, partitions, support).await;
+        let is_concurrent = verified.values().any(|outcome| *outcome == Err(ErrorCode::ConcurrentTransactions));
+        if !is_concurrent || !support.adds_partitions() || tokio::time::Instant::now() >= deadline {
+            return verified;
+        }
+        let _ = tokio::time::timeout(backoff, completed).await;
+    }
+}
+
+async fn verify_once(
+    broker: &Broker,
+    transactional_id: &str,
+    producer: ProducerIdAndEpoch,
+    partitions: &[(TopicPartition, i32)],
+    support: TransactionSupport,
+) -> HashMap<TopicPartition, Verified> {
+    let mut verified: HashMap<TopicPartition, Verified> = HashMap::with_capacity(partitions.len());
+    let mut unverified = BTreeSet::new();
+    for (it, sequence) in partitions {
+        let ProducerIdAndEpoch { producer_id, producer_epoch } = producer;
+        let begun = broker
+            .replicas
+            .partition(&it.topic, it.partition)
+            .and_then(|partition| partition.maybe_begin_verification(producer_id, producer_epoch, *sequence, support.adds_partitions()));
+        if matches!(begun, Ok(Some(_))) {
+            unverified.insert(it.clone());
+        }
+        verified.insert(it.clone(), begun);
+    }
+    if unverified.is_empty() {
+        return verified;
+    }
+    let call = AddPartitions {
+        transactional_id: transactional_id.to_owned(),
+        producer,
+        partitions: unverified,
+        verify_only: !support.adds_partitions(),
+    };
+    let errors = broker.add_partitions_to_txn.ask(call).await;
+    for (partition, error) in errors {
+        let error = match error {
+            ErrorCode::None => continue,
+            // Producers expect this error here.
+            ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+            ErrorCode::TransactionAbortable if support == TransactionSupport::DefaultError => ErrorCode::InvalidTxnState,
+            error => error,
+        };
+        verified.insert(partition, Err(error));
+    }
+    verified
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_versions_of_requests_have_kafkas_meaning() {
+        use TransactionSupport::{AbortableError, AddPartition, DefaultError};
+        for (version, support) in [(3, DefaultError), (10, DefaultError), (11, AbortableError), (12, AddPartition), (13, AddPartition)] {
+            assert_eq!(TransactionSupport::of_produce(version), support);
+        }
+        for (version, support) in [(3, DefaultError), (4, AbortableError), (5, AddPartition)] {
+            assert_eq!(TransactionSupport::of_txn_offset_commit(version), support);
+        }
+    }
+}

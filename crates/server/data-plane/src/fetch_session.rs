@@ -1,0 +1,498 @@
+//! Incremental fetch sessions (KIP-227). A consumer names its partitions once. Its later requests
+//! contain only what has changed, and the responses contain only partitions with news. Sources:
+//! `FetchManager`, `FetchSession`, `FetchContext`.
+//!
+//! Invariants:
+//! - There are at most `max.incremental.fetch.session.cache.slots` sessions. A client that gets
+//!   none names all partitions in every request.
+//! - A session's epoch counts its requests, so that the broker notices a repeated or lost request
+//!   (INVALID_FETCH_SESSION_EPOCH).
+//! - A partition that had records in a response goes behind all others. So one that got none reaches
+//!   the front, which is the only place where a batch above the limits is sent (KIP-74).
+//! - A partition is *awake* or it *rests*. A request reads only those that are awake. One begins to
+//!   rest after a response that leaves nothing to say of it. It wakes when it changes, when a request
+//!   names it, and when the [`Viewpoint`] changes.
+//! - Only the latest request of a session takes its news, or lets partitions rest.
+//!
+//! Differs: Kafka reads all partitions of a session for each request.
+//!
+//! Differs: a follower's request with [`HURRY_EPOCH`] is refused as in Kafka, but also ends the wait
+//! of the session's request. That is safe, because a wait may end at any time.
+//!
+//! Differs: with an authorizer, only the user who opened a session can continue or close it. A
+//! request with a name that is too long for a topic gets no session.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::net::IpAddr;
+use std::sync::{Arc, MutexGuard};
+
+use ottla_log::storage::log::FetchIsolation;
+use ottla_replication::leader_session::HURRY_EPOCH;
+use ottla_replication::waiters::Waiter;
+use ottla_replication::waiters::news::{News, Watch, WatchGuard};
+use ottla_security::principal::Principal;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+
+/// The session id of a request without a session.
+const NO_SESSION: i32 = 0;
+/// The epoch of a request that wants a new session.
+const INITIAL_EPOCH: i32 = 0;
+/// The epoch of a request that wants no session and closes the one that it names.
+const FINAL_EPOCH: i32 = -1;
+/// Any new session may replace a session that has been unused for this time. A larger new session
+/// may also replace a session that was created this long ago.
+const EVICTION_MS: u64 = 120_000;
+/// No topic has a longer name. A request with one gets no session, because the name would be hashed
+/// for each partition while all sessions are locked.
+const MAX_NAME_BYTES: usize = 255;
+/// In this time every partition is read once, a few with each request; rounding down can double it.
+/// That limits the harm of a change that wakes nobody, such as one that a program makes to a log.
+const SWEEP_MS: u64 = 300_000;
+
+/// A topic as the request names it: by id from version 13 on, and by name before.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum TopicKey {
+    Id(Uuid),
+    Name(Arc<str>),
+}
+
+/// What a client wants to read of one partition.
+#[derive(Clone, Debug)]
+pub struct WantedPartition {
+    pub(crate) topic: TopicKey,
+    pub partition: i32,
+    pub(crate) current_leader_epoch: i32,
+    pub(crate) fetch_offset: i64,
+    pub(crate) last_fetched_epoch: i32,
+    /// Where a follower's log starts, or -1 for a client.
+    pub(crate) log_start_offset: i64,
+    pub(crate) max_bytes: i32,
+}
+
+/// What a request says of the session that it wants.
+#[derive(Clone, Debug)]
+pub(crate) struct SessionTerms {
+    pub(crate) uses_topic_ids: bool,
+    /// The session of a follower. It can replace the sessions of clients, but they cannot replace
+    /// it.
+    pub(crate) is_privileged: bool,
+    /// The only principal that finds the session, if there is an authorizer.
+    pub(crate) owner: Option<Arc<Principal>>,
+    pub(crate) viewpoint: Viewpoint,
+}
+
+/// All that decides what a read of a partition returns, apart from the partition itself and the
+/// limits in bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Viewpoint {
+    pub(crate) isolation: FetchIsolation,
+    /// The id and epoch of the broker that fetches as a follower.
+    pub(crate) follower: Option<(i32, i64)>,
+    /// The epoch with which that broker is registered, unless it is fenced.
+    pub(crate) registered_epoch: Option<i64>,
+    /// The client can read from followers.
+    pub(crate) reads_followers: bool,
+    /// The rack and listener of a client that wants to read from a replica in its rack.
+    pub(crate) place: Option<(String, Arc<str>)>,
+    /// The version of the ACLs and the client's host, if there is an authorizer.
+    pub(crate) rights: Option<(u64, IpAddr)>,
+}
+
+/// The partitions that a request must read, and its session.
+#[derive(Debug)]
+pub struct FetchContext {
+    pub wanted: Vec<WantedPartition>,
+    kind: Kind,
+}
+
+impl FetchContext {
+    /// Returns the session of the request, or 0 if it has none or wants a new one.
+    pub(crate) fn session_id(&self) -> i32 {
+        match &self.kind {
+            Kind::Sessionless | Kind::WantsSession(_) => NO_SESSION,
+            Kind::Incremental(session, _) => session.lock().id,
+        }
+    }
+
+    /// Returns whether the request continues a session, which may have more partitions than `wanted`.
+    pub(crate) fn is_incremental(&self) -> bool {
+        matches!(self.kind, Kind::Incremental(..))
+    }
+
+    /// Has `waiter` woken when a partition that rests has changed.
+    pub(crate) fn send_news_to(&self, waiter: &Arc<Waiter>) {
+        if let Some(session) = self.kind.session() {
+            session.news.send_to(waiter);
+        }
+    }
+
+    /// Adds the partitions that have woken to the end of `wanted`. Returns whether the follower wants
+    /// its response now.
+    pub(crate) fn take_news(&mut self) -> bool {
+        let Some(mut session) = self.kind.session() else { return false };
+        for at in session.news.take() {
+            self.wanted.extend(session.wake(at).cloned());
+        }
+        session.news.take_hurry()
+    }
+
+    /// Leaves a partition out of the next requests, until the returned watch fires. Called after
+    /// [`FetchSessions::close`].
+    pub(crate) fn rest(&self, wanted: &WantedPartition) -> Option<Arc<Watch>> {
+        let mut session = self.kind.session()?;
+        let at = *session.index.get(&(wanted.topic.clone(), wanted.partition))?;
+        let guard = session.news.watch(at);
+        let watch = guard.watch();
+        session.partitions[at].as_mut()?.watch = Some(guard);
+        Some(watch)
+    }
+}
+
+#[derive(Debug)]
+enum Kind {
+    Sessionless,
+    WantsSession(Box<SessionTerms>),
+    /// The session, and its epoch after this request.
+    Incremental(Arc<Mutex<FetchSession>>, i32),
+}
+
+impl Kind {
+    /// Returns the session that the request continues, unless a later request has arrived.
+    fn session(&self) -> Option<MutexGuard<'_, FetchSession>> {
+        let Kind::Incremental(session, epoch) = self else { return None };
+        Some(session.lock()).filter(|session| session.epoch == *epoch)
+    }
+}
+
+#[derive(Debug)]
+struct FetchSession {
+    id: i32,
+    epoch: i32,
+    uses_topic_ids: bool,
+    is_privileged: bool,
+    viewpoint: Viewpoint,
+    /// A forgotten partition leaves a hole, because watches know the others by their positions.
+    partitions: Vec<Option<CachedPartition>>,
+    /// The position of each partition in `partitions`.
+    index: HashMap<(TopicKey, i32), usize>,
+    /// The highest turn that a partition has got.
+    last_turn: u64,
+    /// The positions of all partitions that are awake. Between two requests it has others too.
+    awake: Vec<usize>,
+    news: Arc<News>,
+    /// When the sweep last woke partitions, and the position at which it continues.
+    swept_ms: u64,
+    sweep_at: usize,
+}
+
+#[derive(Debug)]
+struct CachedPartition {
+    wanted: WantedPartition,
+    /// Requests read the partitions in the order of this number.
+    turn: u64,
+    /// The value that the client knows, or -1 after an error, so that the client is also told when
+    /// the error has ended.
+    high_watermark: i64,
+    log_start_offset: i64,
+    /// Exists while the partition rests.
+    watch: Option<WatchGuard>,
+}
+
+#[derive(Debug)]
+struct Slot {
+    session: Arc<Mutex<FetchSession>>,
+    created_ms: u64,
+    last_used_ms: u64,
+    is_privileged: bool,
+    owner: Option<Arc<Principal>>,
+    size: usize,
+}
+
+/// All sessions of a broker.
+#[derive(Debug)]
+pub struct FetchSessions {
+    max_sessions: usize,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    slots: HashMap<i32, Slot>,
+    random: Random,
+    /// The number of sessions that were replaced by others.
+    evictions: u64,
+}
+
+impl FetchSessions {
+    pub fn new(max_sessions: usize, random: Random) -> FetchSessions {
+        FetchSessions { max_sessions, state: Mutex::new(State { slots: HashMap::new(), random, evictions: 0 }) }
+    }
+
+    /// Returns the number of sessions and the number of partitions in them.
+    pub fn size(&self) -> (usize, usize) {
+        let state = self.state.lock();
+        (state.slots.len(), state.slots.values().map(|slot| slot.size).sum())
+    }
+
+    /// Returns the number of sessions that were replaced by others since the start.
+    pub fn evictions(&self) -> u64 {
+        self.state.lock().evictions
+    }
+
+    /// Evaluates a request's session fields. `requested` are the partitions that the request names,
+    /// and `forgotten` are those that it removes from the session.
+    pub(crate) fn open(
+        &self,
+        session_id: i32,
+        epoch: i32,
+        terms: SessionTerms,
+        requested: Vec<WantedPartition>,
+        forgotten: &[(TopicKey, i32)],
+        now_ms: u64,
+    ) -> Result<FetchContext, ErrorCode> {
+        let mut topics = requested.iter().map(|wanted| &wanted.topic).chain(forgotten.iter().map(|(topic, _)| topic));
+        let fits = !topics.any(|topic| matches!(topic, TopicKey::Name(name) if name.len() > MAX_NAME_BYTES));
+        if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
+            if session_id != NO_SESSION
+                && let Entry::Occupied(slot) = self.state.lock().slots.entry(session_id)
+                && slot.get().owner == terms.owner
+            {
+                slot.remove();
+            }
+            let kind = if epoch == FINAL_EPOCH || !fits { Kind::Sessionless } else { Kind::WantsSession(Box::new(terms)) };
+            return Ok(FetchContext { wanted: requested, kind });
+        }
+        let mut state = self.state.lock();
+        let slot =
+            state.slots.get_mut(&session_id).filter(|slot| fits && slot.owner == terms.owner).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let shared = Arc::clone(&slot.session);
+        let mut session = shared.lock();
+        if session.epoch != epoch {
+            if epoch == HURRY_EPOCH && terms.is_privileged && session.viewpoint.follower == terms.viewpoint.follower {
+                session.news.hurry();
+            }
+            return Err(ErrorCode::InvalidFetchSessionEpoch);
+        }
+        if session.uses_topic_ids != terms.uses_topic_ids {
+            return Err(ErrorCode::FetchSessionTopicIdError);
+        }
+        session.update(&requested, forgotten);
+        if session.index.is_empty() {
+            state.slots.remove(&session_id);
+            return Ok(FetchContext { wanted: requested, kind: Kind::Sessionless });
+        }
+        slot.last_used_ms = now_ms;
+        slot.size = session.index.len();
+        drop(state);
+        session.epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
+        let (wanted, next_epoch) = (session.begin_request(terms, now_ms), session.epoch);
+        drop(session);
+        Ok(FetchContext { wanted, kind: Kind::Incremental(shared, next_epoch) })
+    }
+
+    /// Returns the session id for the response and the results to include. `results` has one entry
+    /// for each of the context's partitions, in their order.
+    pub(crate) fn close(
+        &self,
+        context: &FetchContext,
+        mut results: Vec<(TopicKey, PartitionData)>,
+        now_ms: u64,
+    ) -> (i32, Vec<(TopicKey, PartitionData)>) {
+        match &context.kind {
+            Kind::Sessionless => (NO_SESSION, results),
+            Kind::WantsSession(terms) => {
+                let id = self.create(&context.wanted, &results, SessionTerms::clone(terms), now_ms);
+                (id, results)
+            }
+            Kind::Incremental(session, _) => {
+                let mut session = session.lock();
+                results.retain(|(topic, data)| {
+                    let Some(&at) = session.index.get(&(topic.clone(), data.partition_index)) else { return true };
+                    session.is_news(at, data)
+                });
+                (session.id, results)
+            }
+        }
+    }
+
+    /// Creates a session. Returns 0 if there is no room for one.
+    fn create(&self, wanted: &[WantedPartition], results: &[(TopicKey, PartitionData)], terms: SessionTerms, now_ms: u64) -> i32 {
+        let SessionTerms { uses_topic_ids, is_privileged, owner, viewpoint } = terms;
+        if self.max_sessions == 0 {
+            return NO_SESSION;
+        }
+        let mut state = self.state.lock();
+        if state.slots.len() >= self.max_sessions && !state.evict(is_privileged, wanted.len(), now_ms) {
+            return NO_SESSION;
+        }
+        let id = loop {
+            let id = (state.random.next_u64() >> 33) as i32;
+            if id != NO_SESSION && !state.slots.contains_key(&id) {
+                break id;
+            }
+        };
+        let mut session = FetchSession {
+            id,
+            epoch: 1,
+            uses_topic_ids,
+            is_privileged,
+            viewpoint,
+            partitions: Vec::new(),
+            index: HashMap::new(),
+            last_turn: 0,
+            awake: Vec::new(),
+            news: Arc::default(),
+            swept_ms: now_ms,
+            sweep_at: 0,
+        };
+        session.update(wanted, &[]);
+        for (topic, data) in results {
+            if let Some(&at) = session.index.get(&(topic.clone(), data.partition_index)) {
+                session.is_news(at, data);
+            }
+        }
+        let size = session.index.len();
+        state.slots.insert(
+            id,
+            Slot { session: Arc::new(Mutex::new(session)), created_ms: now_ms, last_used_ms: now_ms, is_privileged, owner, size },
+        );
+        id
+    }
+}
+
+impl State {
+    /// Removes a session to make room for one with `size` partitions. Returns false if none may be
+    /// removed. Source: `FetchSessionCacheShard.tryEvict`.
+    fn evict(&mut self, is_privileged: bool, size: usize, now_ms: u64) -> bool {
+        let stale = self.slots.iter().min_by_key(|(_, slot)| slot.last_used_ms).map(|(&id, slot)| (id, slot.last_used_ms));
+        let victim = match stale {
+            Some((id, last_used_ms)) if now_ms.saturating_sub(last_used_ms) > EVICTION_MS => Some(id),
+            _ => {
+                let is_old = |slot: &Slot| now_ms.saturating_sub(slot.created_ms) > EVICTION_MS;
+                let worth = |slot: &Slot| (slot.is_privileged, slot.size);
+                let removable = self.slots.iter().filter(|(_, slot)| is_old(slot) || is_privileged && !slot.is_privileged);
+                let least = removable.min_by_key(|(_, slot)| worth(slot));
+                least.filter(|(_, slot)| worth(slot) < (is_privileged, size)).map(|(&id, _)| id)
+            }
+        };
+        let evicted = victim.is_some_and(|id| self.slots.remove(&id).is_some());
+        self.evictions += u64::from(evicted);
+        evicted
+    }
+}
+
+impl FetchSession {
+    fn update(&mut self, requested: &[WantedPartition], forgotten: &[(TopicKey, i32)]) {
+        for wanted in requested {
+            let at = *self.index.entry((wanted.topic.clone(), wanted.partition)).or_insert(self.partitions.len());
+            match self.partitions.get_mut(at).and_then(Option::as_mut) {
+                Some(cached) => {
+                    cached.wanted = wanted.clone();
+                    self.wake(at);
+                }
+                None => {
+                    self.last_turn += 1;
+                    let turn = self.last_turn;
+                    let cached = CachedPartition { wanted: wanted.clone(), turn, high_watermark: -1, log_start_offset: -1, watch: None };
+                    self.partitions.push(Some(cached));
+                    self.awake.push(at);
+                }
+            }
+        }
+        for key in forgotten {
+            if let Some(at) = self.index.remove(key) {
+                self.partitions[at] = None;
+            }
+        }
+        if self.partitions.len() > 2 * self.index.len() {
+            self.close_holes();
+        }
+    }
+
+    /// Wakes all partitions too, because their positions change.
+    fn close_holes(&mut self) {
+        self.partitions.retain(Option::is_some);
+        for (at, cached) in self.partitions.iter_mut().flatten().enumerate() {
+            cached.watch = None;
+            self.index.insert((cached.wanted.topic.clone(), cached.wanted.partition), at);
+        }
+        self.awake = (0..self.partitions.len()).collect();
+    }
+
+    /// Wakes the partition at this position, and returns it if it has rested.
+    fn wake(&mut self, at: usize) -> Option<&WantedPartition> {
+        let cached = self.partitions.get_mut(at)?.as_mut()?;
+        drop(cached.watch.take()?);
+        self.awake.push(at);
+        Some(&cached.wanted)
+    }
+
+    /// Returns the partitions that a request must read, in the order of their turns.
+    fn begin_request(&mut self, terms: SessionTerms, now_ms: u64) -> Vec<WantedPartition> {
+        let count = self.partitions.len();
+        let mut due = (now_ms.saturating_sub(self.swept_ms).min(SWEEP_MS) * count as u64 / SWEEP_MS) as usize;
+        if self.viewpoint != terms.viewpoint || self.is_privileged != terms.is_privileged {
+            (self.viewpoint, self.is_privileged, due) = (terms.viewpoint, terms.is_privileged, count);
+        }
+        if due > 0 {
+            for at in self.sweep_at..self.sweep_at + due {
+                self.wake(at % count);
+            }
+            (self.swept_ms, self.sweep_at) = (now_ms, (self.sweep_at + due) % count);
+        }
+        // Only now, because the request must not count for a partition that it may fail to read.
+        self.news.note_fetch(now_ms);
+        for at in self.news.take() {
+            self.wake(at);
+        }
+        self.awake.retain(|&at| self.partitions[at].as_ref().is_some_and(|cached| cached.watch.is_none()));
+        self.awake.sort_unstable_by_key(|&at| self.partitions[at].as_ref().map(|cached| cached.turn));
+        self.awake.dedup();
+        let mut wanted = Vec::with_capacity(self.awake.len());
+        wanted.extend(self.awake.iter().filter_map(|&at| self.partitions[at].as_ref()).map(|cached| cached.wanted.clone()));
+        wanted
+    }
+
+    /// As [`CachedPartition::is_news`]. A partition with records also goes behind the others.
+    fn is_news(&mut self, at: usize, data: &PartitionData) -> bool {
+        let Some(cached) = &mut self.partitions[at] else { return true };
+        if has_records(data) {
+            self.last_turn += 1;
+            cached.turn = self.last_turn;
+        }
+        cached.is_news(data)
+    }
+}
+
+impl CachedPartition {
+    /// Returns whether the response must include this partition, and remembers what the client is
+    /// told.
+    fn is_news(&mut self, data: &PartitionData) -> bool {
+        let mut news = has_records(data) || data.preferred_read_replica >= 0 || data.diverging_epoch.epoch >= 0;
+        if self.high_watermark != data.high_watermark {
+            self.high_watermark = data.high_watermark;
+            news = true;
+        }
+        if self.log_start_offset != data.log_start_offset {
+            self.log_start_offset = data.log_start_offset;
+            news = true;
+        }
+        if data.error_code != ErrorCode::None.code() {
+            self.high_watermark = -1;
+            news = true;
+        }
+        news
+    }
+}
+
+fn has_records(data: &PartitionData) -> bool {
+    data.records.as_ref().is_some_and(|records| !records.is_empty())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,544 @@
+//! Fetch, versions 4-18: returns records of any number of partitions, and waits for new records if
+//! there are not enough. Sources: `KafkaApis.handleFetchRequest`, `ReplicaManager.fetchMessages`,
+//! `DelayedFetch`, KIP-74 (limits), KIP-227 (sessions), KIP-320 and KIP-595 (epochs), KIP-951.
+//!
+//! - The broker answers at once if it has `min_bytes`, if a partition has an error, if the reader's
+//!   log has diverged, or if the request does not want to wait. Otherwise it answers as soon as
+//!   enough records arrive, and after `max_wait_ms` at the latest.
+//! - The broker always returns the whole first batch of the first partition that has records, even
+//!   if the batch exceeds the limits. Otherwise the reader could never get past a large batch.
+//! - From version 13 on, requests name topics by id.
+//! - From version 11 on, a consumer can read from followers too. If `replica.selector.class` is set,
+//!   the leader names a replica in the consumer's rack (KIP-392).
+//! - A follower reads up to the log's end, and no client quota holds it back. Its first read shows
+//!   the leader how far it has come.
+//! - Offsets that only the bucket has are left to [`remote`].
+//! - In a session, the broker does not read a partition again whose end the reader has reached, until
+//!   the partition changes. One with an error, or with records that were left out, is read each time.
+//!
+//! Differs: a follower without CLUSTER_ACTION does not get a session that can replace those of
+//! clients.
+//!
+//! Differs: a follower that knows a new leader epoch before this broker does is not refused at once.
+//! It would pause before its next try, and writes with `acks=all` would wait for it.
+
+pub mod remote;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_log::metadata::image::{MetadataImage, TopicImage};
+use ottla_log::storage::log::{FetchIsolation, ReadInfo};
+use ottla_replication::leader::{FollowerFetch, Reader};
+use ottla_replication::leader_session::DEBUGGING_REPLICA;
+use ottla_replication::partition::{FetchOutcome, FetchParams, Partition};
+use ottla_replication::waiters::Waiter;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::acls::AclOperation::{ClusterAction, Read};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::{
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
+use ottla_wire::protocol::records::Records;
+
+use crate::access::{Access, Resource};
+use crate::context::Broker;
+use crate::fetch_session::{FetchContext, SessionTerms, TopicKey, Viewpoint, WantedPartition};
+use crate::leader_endpoints;
+
+/// The only `replica.selector.class` that does not always choose the leader.
+pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
+/// How long a follower waits for this broker to learn of a leader epoch. All brokers read the
+/// metadata within milliseconds.
+pub const EARLY_FOLLOWER_PATIENCE_MS: u32 = 50;
+
+/// The result of reading all partitions once.
+pub struct Pass {
+    results: Vec<(TopicKey, PartitionData)>,
+    bytes: usize,
+    /// The response must not wait, because a partition has an error or the reader's log has
+    /// diverged.
+    urgent: bool,
+    /// The follower knows newer metadata of a partition than this broker does.
+    is_early: bool,
+    /// The partitions of a session that have nothing more for the reader: the position of each in the
+    /// request, and the number of its wake-ups before the read.
+    exhausted: Vec<(usize, u64)>,
+}
+
+/// A partition of a request, or the reason why it cannot be read.
+pub type Found = Result<Arc<Partition>, ErrorCode>;
+
+/// The limits of a request, from its fields and the broker's configs.
+pub struct Limits {
+    max_bytes: usize,
+    min_bytes: usize,
+    /// If this is 0, the reader wants only the records that are already there.
+    max_wait_ms: u32,
+    isolation: FetchIsolation,
+    /// The id and epoch of the broker that fetches as a follower.
+    follower: Option<(i32, i64)>,
+    /// The reader is a follower, and has the right to be one.
+    is_privileged: bool,
+    /// The reader is a broker that repairs its log or compares a stray, which needs the right of a follower.
+    is_peer: bool,
+    /// The reader is neither a follower nor such a peer, so the ACLs of topics and the client quotas apply.
+    is_client: bool,
+    /// The client can read from followers.
+    reads_followers: bool,
+    /// The rack and listener of a client that wants to read from a replica in its rack.
+    place: Option<(String, Arc<str>)>,
+}
+
+/// Thousands of requests may wait in this future. This function is not `async`, because an `async`
+/// function would keep the whole request in its future.
+pub fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: FetchRequest) -> impl Future<Output = FetchResponse> + Send {
+    let opened = open(broker, ctx, &request);
+    async move {
+        match opened {
+            Ok((mut context, limits)) => answer(broker, ctx, &mut context, &limits).await,
+            Err(error) => FetchResponse { error_code: error.code(), ..Default::default() },
+        }
+    }
+}
+
+/// Returns the partitions to read: those that the request names, and those of its session that
+/// may have news.
+pub fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result<(FetchContext, Limits), ErrorCode> {
+    let by_id = ctx.api_version >= 13;
+    let key = |name: &str, id| if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
+    let mut forgotten = Vec::new();
+    for topic in &request.forgotten_topics_data {
+        forgotten.extend(std::iter::repeat(key(&topic.topic, topic.topic_id)).zip(topic.partitions.iter().copied()));
+    }
+    let mut requested = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
+    for topic in &request.topics {
+        let topic_key = key(&topic.topic, topic.topic_id);
+        requested.extend(topic.partitions.iter().map(|partition| WantedPartition {
+            topic: topic_key.clone(),
+            partition: partition.partition,
+            current_leader_epoch: partition.current_leader_epoch,
+            fetch_offset: partition.fetch_offset,
+            last_fetched_epoch: partition.last_fetched_epoch,
+            log_start_offset: partition.log_start_offset,
+            max_bytes: partition.partition_max_bytes,
+        }));
+    }
+    let now_ms = broker.clock.monotonic_ms();
+    let (replica_id, broker_epoch) = match &request.replica_state {
+        state if ctx.api_version >= 15 => (state.replica_id, state.replica_epoch),
+        _ => (request.replica_id, -1),
+    };
+    let follower = (replica_id >= 0).then_some((replica_id, broker_epoch));
+    ctx.connection.set_fetches_as_follower(follower.is_some());
+    let is_privileged = follower.is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
+    let is_peer = replica_id == DEBUGGING_REPLICA && broker_epoch >= 0 && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
+    let is_client = follower.is_none() && !is_peer;
+    if is_privileged || is_peer {
+        ctx.exempt_from_quotas();
+    }
+    let owner = broker.access(ctx).is_restricted().then(|| Arc::clone(&ctx.principal));
+    let isolation = match (replica_id, request.isolation_level) {
+        (0.., _) => FetchIsolation::LogEnd,
+        (_, 1) => FetchIsolation::TransactionCommitted,
+        _ => FetchIsolation::HighWatermark,
+    };
+    let reads_followers = ctx.api_version >= 11 || replica_id == DEBUGGING_REPLICA;
+    let place = (follower.is_none() && !request.rack_id.is_empty() && has_rack_aware_selector(broker))
+        .then(|| (request.rack_id.clone(), Arc::clone(&ctx.listener_name)));
+    let viewpoint = Viewpoint {
+        isolation,
+        follower,
+        registered_epoch: follower.and_then(|(id, _)| registered_epoch(broker, id)),
+        reads_followers,
+        place: place.clone(),
+        rights: broker.access(ctx).basis(),
+    };
+    let terms = SessionTerms { uses_topic_ids: by_id, is_privileged, owner, viewpoint };
+    let context = broker.fetch_sessions.open(request.session_id, request.session_epoch, terms, requested, &forgotten, now_ms)?;
+    let max_bytes = usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
+    let burst = if is_client { broker.quotas.fetch_burst(ctx) } else { None };
+    let max_bytes = max_bytes.min(burst.unwrap_or(usize::MAX));
+    let limits = Limits {
+        max_bytes,
+        min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
+        max_wait_ms: u32::try_from(request.max_wait_ms).unwrap_or(0),
+        isolation,
+        follower,
+        is_privileged,
+        is_peer,
+        is_client,
+        reads_followers,
+        place,
+    };
+    Ok((context, limits))
+}
+
+pub fn registered_epoch(broker: &Broker, broker_id: i32) -> Option<i64> {
+    let image = broker.replicas.host().image();
+    image.cluster.broker(broker_id).filter(|registered| !registered.fenced).map(|registered| registered.epoch)
+}
+
+pub fn has_rack_aware_selector(broker: &Broker) -> bool {
+    broker.config().value("replica.selector.class").as_str() == Some(RACK_AWARE_SELECTOR)
+}
+
+pub async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &Limits) -> FetchResponse {
+    let (mut pass, mut partitions) = read_or_wait(broker, ctx, context, limits).await;
+    if pass.urgent && remote::is_needed(&pass) {
+        // The box keeps the future of all other requests small.
+        Box::pin(remote::complete(broker, ctx, context, limits, &mut pass, &mut partitions)).await;
+    }
+    let Pass { results, exhausted, .. } = pass;
+    if ctx.account.is_some() && limits.is_client {
+        let throttle_ms = broker.quotas.settle_fetch(ctx, response_bytes(&results));
+        if throttle_ms > 0 {
+            // The response is empty and the session does not change, so the client asks for the
+            // same records again.
+            return FetchResponse { session_id: context.session_id(), ..Default::default() };
+        }
+    }
+    let (session_id, results) = broker.fetch_sessions.close(context, results, broker.clock.monotonic_ms());
+    for (at, wake_ups) in exhausted {
+        if let Ok(partition) = &partitions[at] {
+            rest(context, &context.wanted[at], partition, limits, wake_ups);
+        }
+    }
+    let image = broker.image();
+    match limits.follower {
+        None => count(broker, &image, &results),
+        Some((follower, _)) => count_copied(broker, follower, &results),
+    }
+    respond(broker, &image, ctx, session_id, results)
+}
+
+/// Leaves a partition out of the session's requests until it has more than this many wake-ups.
+pub fn rest(context: &FetchContext, wanted: &WantedPartition, partition: &Partition, limits: &Limits, wake_ups: u64) {
+    let watch = match limits.follower {
+        None => context.rest(wanted),
+        Some((replica_id, broker_epoch)) => {
+            let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
+            partition.rest_follower(&follower, wanted.fetch_offset, || context.rest(wanted))
+        }
+    };
+    if let Some(watch) = watch {
+        partition.waiters(limits.follower.is_some()).watch(watch, wake_ups);
+    }
+}
+
+/// Reads until there is enough to answer, or the time is up. Partitions of the session that wake
+/// meanwhile join the request.
+pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &Limits) -> (Pass, Vec<Found>) {
+    let mut partitions = find(broker, broker.access(ctx), &context.wanted, limits);
+    let is_follower = limits.follower.is_some();
+    let mut is_over = limits.max_wait_ms == 0 || (context.wanted.is_empty() && !context.is_incremental());
+    let mut waiting = None;
+    // The waiter is registered with the partitions before this position.
+    let mut registered = 0;
+    // A follower that was early has not shown yet how far it has come.
+    let mut is_first = true;
+    let mut is_hurried = false;
+    loop {
+        let seen = wake_ups(&partitions[registered..], is_follower);
+        let pass = read(broker, context, &partitions, limits, is_first);
+        if is_over || pass.urgent || pass.bytes >= limits.min_bytes || (is_hurried && !pass.is_early) {
+            return (pass, partitions);
+        }
+        is_first = pass.is_early;
+        let max_wait_ms = if pass.is_early { limits.max_wait_ms.min(EARLY_FOLLOWER_PATIENCE_MS) } else { limits.max_wait_ms };
+        // The results are not kept while the request waits, because thousands of requests may wait
+        // at once.
+        drop(pass);
+        let (waiter, begun, registrations) = waiting.get_or_insert_with(|| {
+            let waiter = Waiter::new();
+            context.send_news_to(&waiter);
+            (waiter, tokio::time::Instant::now(), Vec::with_capacity(partitions.len()))
+        });
+        for partition in partitions[registered..].iter().flatten() {
+            registrations.push(partition.waiters(is_follower).register(waiter));
+        }
+        // Records that arrived before the registration woke nobody, so they must be read now.
+        if wake_ups(&partitions[registered..], is_follower) == seen {
+            let asleep = Instant::now();
+            let _waiting = broker.metrics.requests.waits(ctx.api);
+            is_over = tokio::time::timeout_at(*begun + Duration::from_millis(max_wait_ms.into()), waiter.woken()).await.is_err();
+            ctx.waited.add(asleep.elapsed());
+        }
+        registered = partitions.len();
+        is_hurried |= context.take_news();
+        if context.wanted.len() > registered {
+            partitions.extend(find(broker, broker.access(ctx), &context.wanted[registered..], limits));
+        }
+    }
+}
+
+pub fn wake_ups(partitions: &[Found], is_follower: bool) -> u64 {
+    partitions.iter().flatten().map(|partition| partition.waiters(is_follower).wake_ups()).sum()
+}
+
+/// Returns the partitions of a request in its order, with an error for each that cannot be read.
+pub fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], limits: &Limits) -> Vec<Found> {
+    if limits.follower.is_some() && !limits.is_privileged {
+        return vec![Err(ErrorCode::TopicAuthorizationFailed); wanted.len()];
+    }
+    // The partitions know a new topic a little earlier than clients.
+    let image = if limits.follower.is_some() { broker.replicas.image() } else { broker.image() };
+    let mut partitions: Vec<_> = wanted
+        .iter()
+        .map(|wanted| match &wanted.topic {
+            TopicKey::Name(name) => broker.replicas.partition(name, wanted.partition),
+            TopicKey::Id(id) => {
+                let topic = image.topics.topic_by_id(*id).ok_or(ErrorCode::UnknownTopicId)?;
+                let partition = broker.replicas.partition(&topic.name, wanted.partition)?;
+                if partition.topic_id() == *id { Ok(partition) } else { Err(ErrorCode::InconsistentTopicId) }
+            }
+        })
+        .collect();
+    if access.is_restricted() && limits.is_client {
+        deny_unreadable(access, &image, wanted, &mut partitions);
+    }
+    partitions
+}
+
+/// Replaces the partitions of each topic that the client may not read by the error. This includes
+/// those that only its session names, so a revoked right ends with the next request.
+pub fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[WantedPartition], partitions: &mut [Found]) {
+    let mut start = 0;
+    for of_topic in wanted.chunk_by(|a, b| a.topic == b.topic) {
+        let name = match &of_topic[0].topic {
+            TopicKey::Name(name) => Ok(&**name),
+            TopicKey::Id(id) => image.topics.topic_by_id(*id).map(|topic| topic.name.as_str()).ok_or(ErrorCode::UnknownTopicId),
+        };
+        if let Err(error) = name.and_then(|name| access.for_partitions(of_topic.len()).check(Read, Resource::topic(name))) {
+            partitions[start..][..of_topic.len()].fill(Err(error));
+        }
+        start += of_topic.len();
+    }
+}
+
+/// Reads all partitions of the request once. If `is_first` is true, the offsets show how far a
+/// follower has come.
+pub fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limits: &Limits, is_first: bool) -> Pass {
+    let mut pass = Pass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, is_early: false, exhausted: Vec::new() };
+    for (wanted, partition) in context.wanted.iter().zip(partitions) {
+        let wake_ups = wake_ups(std::slice::from_ref(partition), limits.follower.is_some());
+        if let (Ok(partition), Some((rack, listener))) = (partition, &limits.place)
+            && let Some(replica) = partition.preferred_replica(&Reader { rack, listener, fetch_offset: wanted.fetch_offset })
+            && let Ok(log) = partition.log()
+        {
+            pass.urgent = true;
+            let data = PartitionData {
+                partition_index: wanted.partition,
+                high_watermark: log.high_watermark(),
+                last_stable_offset: log.last_stable_offset(),
+                log_start_offset: log.log_start_offset(),
+                preferred_read_replica: replica,
+                records: Some(Records::default()),
+                ..Default::default()
+            };
+            pass.results.push((wanted.topic.clone(), data));
+            continue;
+        }
+        let params = params_of(wanted, limits, pass.bytes);
+        let outcome = match (partition, limits.follower) {
+            (Err(error), _) => Err(*error),
+            (Ok(partition), None) if limits.reads_followers => partition.fetch_from_replica(&params),
+            (Ok(partition), None) => partition.fetch(&params),
+            (Ok(partition), Some((replica_id, broker_epoch))) => {
+                let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
+                partition.fetch_as_follower(&params, &follower, is_first).map(|outcome| throttled(broker, partition, replica_id, outcome))
+            }
+        };
+        let data = match outcome {
+            Ok(FetchOutcome::Data(info)) => {
+                if context.is_incremental() && is_exhausted(&info, wanted.fetch_offset, limits.isolation) {
+                    pass.exhausted.push((pass.results.len(), wake_ups));
+                }
+                with_records(wanted.partition, info, &mut pass.bytes)
+            }
+            Ok(FetchOutcome::Diverging { epoch, end_offset, high_watermark, log_start_offset, last_stable_offset }) => {
+                pass.urgent = true;
+                PartitionData {
+                    partition_index: wanted.partition,
+                    high_watermark,
+                    last_stable_offset,
+                    log_start_offset,
+                    diverging_epoch: EpochEndOffset { epoch, end_offset, ..Default::default() },
+                    aborted_transactions: None,
+                    records: Some(Records::default()),
+                    ..Default::default()
+                }
+            }
+            Err(error) => {
+                let is_early = error == ErrorCode::UnknownLeaderEpoch && limits.follower.is_some();
+                pass.is_early |= is_early;
+                pass.urgent |= !is_early;
+                PartitionData {
+                    partition_index: wanted.partition,
+                    error_code: error.code(),
+                    high_watermark: -1,
+                    // As in Kafka, the field is null for a partition that exists, and an empty list
+                    // for one that was not found.
+                    aborted_transactions: partition.is_err().then(Vec::new),
+                    records: Some(Records::default()),
+                    ..Default::default()
+                }
+            }
+        };
+        pass.results.push((wanted.topic.clone(), data));
+    }
+    pass
+}
+
+/// Returns what to read of a partition if the response already has `bytes` of records.
+#[inline(always)]
+pub fn params_of(wanted: &WantedPartition, limits: &Limits, bytes: usize) -> FetchParams {
+    FetchParams {
+        fetch_offset: wanted.fetch_offset,
+        current_leader_epoch: wanted.current_leader_epoch,
+        last_fetched_epoch: wanted.last_fetched_epoch,
+        max_bytes: usize::try_from(wanted.max_bytes).unwrap_or(0).min(limits.max_bytes.saturating_sub(bytes)),
+        min_one_message: bytes == 0,
+        isolation: limits.isolation,
+    }
+}
+
+/// Returns a partition's part of the response, and adds the size of its records to `bytes`.
+#[inline(always)]
+pub fn with_records(partition_index: i32, info: ReadInfo, bytes: &mut usize) -> PartitionData {
+    // A reader cannot use a part of a batch, and since KIP-74 it never gets one.
+    let records = if info.first_entry_incomplete { Records::default() } else { info.records };
+    *bytes += records.len();
+    PartitionData {
+        partition_index,
+        high_watermark: info.high_watermark,
+        last_stable_offset: info.last_stable_offset,
+        log_start_offset: info.log_start_offset,
+        aborted_transactions: info.aborted_transactions.map(|aborted| {
+            aborted
+                .into_iter()
+                .map(|it| AbortedTransaction { producer_id: it.producer_id, first_offset: it.first_offset, ..Default::default() })
+                .collect()
+        }),
+        records: Some(records),
+        ..Default::default()
+    }
+}
+
+/// Returns whether the same read would return the same until the partition wakes its reader.
+pub fn is_exhausted(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolation) -> bool {
+    match isolation {
+        // A new high watermark does not wake followers, so it must have reached the end too.
+        FetchIsolation::LogEnd => fetch_offset == info.log_end_offset && fetch_offset == info.high_watermark,
+        FetchIsolation::HighWatermark => fetch_offset >= info.high_watermark,
+        FetchIsolation::TransactionCommitted => fetch_offset >= info.last_stable_offset,
+    }
+}
+
+/// Withholds the records if the follower is not in sync and the limit for copies is exceeded (KIP-73).
+/// Source: `ReplicaManager.shouldLeaderThrottle`.
+pub fn throttled(broker: &Broker, partition: &Partition, replica_id: i32, outcome: FetchOutcome) -> FetchOutcome {
+    let host = broker.replicas.host();
+    match outcome {
+        FetchOutcome::Data(info)
+            if !info.records.is_empty()
+                && host.leader_throttle.applies_to(&host.image(), host.broker_id, partition.topic_partition())
+                && !partition.waits_for(replica_id) =>
+        {
+            let now_ms = broker.clock.monotonic_ms();
+            if host.leader_throttle.is_exceeded(now_ms) {
+                return FetchOutcome::Data(ReadInfo { records: Records::default(), ..info });
+            }
+            host.leader_throttle.record(info.records.len(), now_ms);
+            FetchOutcome::Data(info)
+        }
+        outcome => outcome,
+    }
+}
+
+/// Returns the approximate size of a response with these results.
+pub fn response_bytes(results: &[(TopicKey, PartitionData)]) -> usize {
+    /// The approximate size of a partition's fields without its records.
+    const PARTITION_BYTES: usize = 50;
+    results.iter().map(|(_, data)| PARTITION_BYTES + data.records.as_ref().map_or(0, Records::len)).sum()
+}
+
+pub fn topic_of<'a>(image: &'a MetadataImage, topic: &TopicKey) -> Option<&'a Arc<TopicImage>> {
+    match topic {
+        TopicKey::Name(name) => image.topics.topic(name),
+        TopicKey::Id(id) => image.topics.topic_by_id(*id),
+    }
+}
+
+/// Counts the bytes and the errors that each topic's readers get.
+pub fn count(broker: &Broker, image: &MetadataImage, results: &[(TopicKey, PartitionData)]) {
+    for of_topic in results.chunk_by(|a, b| a.0 == b.0) {
+        let Some(topic) = topic_of(image, &of_topic[0].0) else { continue };
+        let counters = broker.metrics.topics.of(&topic.name);
+        for (_, data) in of_topic {
+            let bytes = data.records.as_ref().map_or(0, Records::len);
+            counters.fetched((data.error_code == ErrorCode::None.code()).then_some(bytes));
+        }
+    }
+}
+
+/// Counts the bytes that a follower gets.
+pub fn count_copied(broker: &Broker, follower: i32, results: &[(TopicKey, PartitionData)]) {
+    for (topic, data) in results {
+        let bytes = data.records.as_ref().map_or(0, Records::len);
+        if bytes > 0 {
+            // A partition serves a new replica before `broker.image()` has it.
+            let image = broker.replicas.host().image();
+            let registration = topic_of(&image, topic).and_then(|topic| topic.partition(data.partition_index));
+            broker.replicas.host().counters.outgoing.add(bytes, registration.is_some_and(|it| it.adding_replicas.contains(&follower)));
+        }
+    }
+}
+
+pub fn respond(
+    broker: &Broker,
+    image: &MetadataImage,
+    ctx: &RequestContext,
+    session_id: i32,
+    results: Vec<(TopicKey, PartitionData)>,
+) -> FetchResponse {
+    let mut response = FetchResponse { session_id, ..Default::default() };
+    let mut leaders = Vec::new();
+    let mut current: Option<TopicKey> = None;
+    for (topic, mut data) in results {
+        let stale = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::FencedLeaderEpoch.code()].contains(&data.error_code);
+        if ctx.api_version >= 16 && stale {
+            let leader =
+                topic_of(image, &topic).and_then(|topic| leader_endpoints::leader_of(broker, image, &topic.name, data.partition_index));
+            // Differs: Kafka also sends the epoch of a partition without a leader. If another one
+            // has a leader, librdkafka then reads uninitialized memory, and may crash.
+            if let Some((leader_id @ 0.., leader_epoch)) = leader {
+                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+                leaders.push(leader_id);
+            }
+        }
+        if current.as_ref() != Some(&topic) {
+            let (name, topic_id) = match &topic {
+                TopicKey::Name(name) => (name.to_string(), ottla_wire::common::uuid::Uuid::ZERO),
+                TopicKey::Id(id) => (String::new(), *id),
+            };
+            response.responses.push(FetchableTopicResponse { topic: name, topic_id, ..Default::default() });
+            current = Some(topic);
+        }
+        if let Some(last) = response.responses.last_mut() {
+            last.partitions.push(data);
+        }
+    }
+    if ctx.api_version >= 16 {
+        response.node_endpoints = leader_endpoints::of(image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
+            node_id,
+            host,
+            port,
+            rack,
+            ..Default::default()
+        });
+    }
+    response
+}

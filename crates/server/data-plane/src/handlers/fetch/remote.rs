@@ -1,0 +1,109 @@
+//! The part of a Fetch that lies below the local start of tiered partitions. A follower is told to
+//! rebuild its log, and any other reader gets records from the bucket. Source: `DelayedRemoteFetch`.
+//!
+//! Differs: records from the disk wait for those from the bucket only when two responses have left
+//! without them. Kafka always waits.
+
+use ottla_replication::waiters::Waiter;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::records::Records;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Found, Limits, Pass, find, params_of, read, with_records};
+use crate::context::Broker;
+use crate::fetch_session::FetchContext;
+use crate::remote_reads::Round;
+
+fn is_remote(data: &PartitionData) -> bool {
+    data.error_code == ErrorCode::OffsetMovedToTieredStorage.code()
+}
+
+#[cold]
+pub(super) fn is_needed(pass: &Pass) -> bool {
+    pass.results.iter().any(|(_, data)| is_remote(data))
+}
+
+/// Continues a request whose last read has met a remote offset.
+pub(super) async fn complete(
+    broker: &Broker,
+    ctx: &RequestContext,
+    context: &mut FetchContext,
+    limits: &Limits,
+    pass: &mut Pass,
+    partitions: &mut Vec<Found>,
+) {
+    let Some(reads) = broker.remote_reads.as_ref().filter(|_| limits.follower.is_none()) else {
+        add_offsets(pass, partitions);
+        return;
+    };
+    let waiter = Waiter::new();
+    let mut round = Round::new(reads, &waiter, limits.max_bytes);
+    round.skips_cache = limits.is_peer;
+    let deadline = Instant::now() + round.max_wait;
+    if fill(&mut round, context, partitions, limits, pass) && round.held_until().is_none() {
+        return give_way(&round, ctx).await;
+    }
+    context.send_news_to(&waiter);
+    let (mut registrations, mut registered, mut is_over) = (Vec::new(), 0, false);
+    loop {
+        registrations.extend(partitions[registered..].iter().flatten().map(|partition| partition.register(&waiter)));
+        registered = partitions.len();
+        *pass = read(broker, context, partitions, limits, false);
+        let is_due = fill(&mut round, context, partitions, limits, pass);
+        let held_until = round.held_until().filter(|_| is_due);
+        if (is_due && held_until.is_none()) || is_over {
+            return give_way(&round, ctx).await;
+        }
+        let (asleep, _waiting) = (Instant::now(), broker.metrics.requests.waits(ctx.api));
+        is_over = timeout_at(held_until.unwrap_or(deadline).min(deadline), waiter.woken()).await.is_err() || Instant::now() >= deadline;
+        ctx.waited.add(asleep.elapsed());
+        context.take_news();
+        partitions.extend(find(broker, broker.access(ctx), &context.wanted[registered..], limits));
+    }
+}
+
+async fn give_way(round: &Round, ctx: &RequestContext) {
+    let asleep = Instant::now();
+    round.give_way().await;
+    ctx.waited.add(asleep.elapsed());
+}
+
+/// A follower needs the leader's log start for its rebuild.
+fn add_offsets(pass: &mut Pass, partitions: &[Found]) {
+    for ((_, data), partition) in pass.results.iter_mut().zip(partitions).filter(|((_, data), _)| is_remote(data)) {
+        if let Ok(log) = partition.clone().and_then(|partition| partition.log()) {
+            (data.high_watermark, data.log_start_offset) = (log.high_watermark(), log.log_start_offset());
+        }
+    }
+}
+
+/// Adds the remote records that have arrived, and returns whether to respond now. Both tiers share the
+/// limit in the order of the request, so neither starves the other.
+///
+/// A failed remote read does not end the wait, because the consumer would ask again at once.
+fn fill(round: &mut Round, context: &FetchContext, partitions: &[Found], limits: &Limits, pass: &mut Pass) -> bool {
+    let mut is_due = pass.bytes >= limits.min_bytes.max(1);
+    let (mut bytes, mut has_remote_records) = (0, false);
+    for (at, (_, data)) in pass.results.iter_mut().enumerate() {
+        let size = |data: &PartitionData| data.records.as_ref().map_or(0, Records::len);
+        match &partitions[at] {
+            Ok(partition) if is_remote(data) => {
+                match round.fetch(at, partition, &params_of(&context.wanted[at], limits, bytes)) {
+                    Ok(info) => *data = with_records(data.partition_index, info, &mut bytes),
+                    Err(error) => data.error_code = error.code(),
+                }
+                has_remote_records |= size(data) > 0;
+            }
+            _ if has_remote_records && size(data) > params_of(&context.wanted[at], limits, bytes).max_bytes => {
+                data.records = Some(Records::default());
+            }
+            _ => {
+                bytes += size(data);
+                is_due |= data.error_code != 0 || data.preferred_read_replica >= 0 || data.diverging_epoch.epoch >= 0;
+            }
+        }
+    }
+    is_due || (has_remote_records && !round.is_reading())
+}

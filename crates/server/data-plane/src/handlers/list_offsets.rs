@@ -1,0 +1,204 @@
+//! ListOffsets, versions 1-11: returns the offset for a time, or a special offset such as the
+//! latest, the earliest, or that of the largest timestamp. Sources:
+//! `KafkaApis.handleListOffsetRequest`, `Partition.fetchOffsetForTimestamp`, KIP-734, KIP-405,
+//! KIP-1005, KIP-1023.
+//!
+//! - A consumer sees offsets up to the high watermark, with `read_committed` up to the last stable
+//!   offset.
+//! - The special timestamps came with versions 7 (max), 8 (earliest local), 9 (latest tiered) and
+//!   11 (earliest pending upload). In an older version they are refused with UNSUPPORTED_VERSION,
+//!   as is any other negative number.
+//! - A partition that a request names twice gets INVALID_REQUEST.
+//! - A new leader whose high watermark has not reached its leader epoch tells consumers
+//!   OFFSET_NOT_AVAILABLE, because the offset that they get must not be before an earlier one
+//!   (KIP-207). Before version 5 the error is LEADER_NOT_AVAILABLE.
+//! - A search by time in a tiered partition asks the bucket too. After the request's `timeout_ms`
+//!   (version 10), that partition gets REQUEST_TIMED_OUT (KIP-1075).
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_log::storage::log::{
+    EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP,
+    MAX_TIMESTAMP, TimestampAndOffset,
+};
+use ottla_replication::leader_session::DEBUGGING_REPLICA;
+use ottla_replication::partition::Partition;
+use ottla_server_common::request_context::RequestContext;
+use ottla_server_common::side_by_side::side_by_side;
+use ottla_wire::protocol::acls::AclOperation::Describe;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+use ottla_wire::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+
+use crate::access::Resource;
+use crate::context::Broker;
+use crate::remote_reads::RemoteReads;
+
+/// The replica id of a consumer.
+const CONSUMER: i32 = -1;
+
+type Found = Result<Option<TimestampAndOffset>, ErrorCode>;
+
+enum Listed {
+    Now(Option<TimestampAndOffset>),
+    /// The answer may lie in the bucket.
+    Later(Search),
+}
+
+struct Search {
+    partition: Arc<Partition>,
+    timestamp: i64,
+    last_fetchable: i64,
+    /// The high watermark has not reached the leader's epoch.
+    is_behind: bool,
+}
+
+impl Search {
+    /// Returns what the client may see of the result.
+    fn visible(&self, found: Option<TimestampAndOffset>) -> Found {
+        match found.filter(|found| found.offset < self.last_fetchable) {
+            None if self.is_behind => Err(ErrorCode::OffsetNotAvailable),
+            found => Ok(found),
+        }
+    }
+}
+
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let denied = broker.access(ctx).take_denied(Describe, &mut request.topics, |topic| Resource::topic(&topic.name));
+    let duplicates = duplicates(&request);
+    let mut topics = Vec::with_capacity(request.topics.len());
+    let mut searches = Vec::new();
+    for topic in &request.topics {
+        let mut response = ListOffsetsTopicResponse { name: topic.name.clone(), ..Default::default() };
+        let mut told = HashSet::new();
+        for partition in &topic.partitions {
+            let duplicate = duplicates.contains(&(topic.name.as_str(), partition.partition_index));
+            if duplicate && !told.insert(partition.partition_index) {
+                continue;
+            }
+            let found = if duplicate {
+                Err(ErrorCode::InvalidRequest)
+            } else if !is_supported(partition.timestamp, ctx.api_version) {
+                Err(ErrorCode::UnsupportedVersion)
+            } else {
+                list(broker, &topic.name, partition, request.replica_id, request.isolation_level).map(|listed| match listed {
+                    Listed::Now(found) => found,
+                    Listed::Later(search) => {
+                        searches.push((topics.len(), response.partitions.len(), search));
+                        None
+                    }
+                })
+            };
+            response.partitions.push(result_of(partition.partition_index, found, ctx.api_version));
+        }
+        if !response.partitions.is_empty() {
+            topics.push(response);
+        }
+    }
+    if let Some(reads) = broker.remote_reads.as_ref().filter(|_| !searches.is_empty()) {
+        Box::pin(search_both_tiers(reads, ctx, searches, request.timeout_ms, &mut topics)).await;
+    }
+    topics.extend(denied.into_iter().map(denied_topic));
+    ListOffsetsResponse { topics, ..Default::default() }
+}
+
+/// Each search comes with the positions of its topic and partition in `topics`.
+async fn search_both_tiers(
+    reads: &RemoteReads,
+    ctx: &RequestContext,
+    searches: Vec<(usize, usize, Search)>,
+    timeout_ms: i32,
+    topics: &mut [ListOffsetsTopicResponse],
+) {
+    let limit = if timeout_ms > 0 { Duration::from_millis(timeout_ms.unsigned_abs().into()) } else { reads.search_limit() };
+    let begun = tokio::time::Instant::now();
+    let run = |(topic_at, at, search): (usize, usize, Search)| async move {
+        let found = reads.offset_for_timestamp(&search.partition, search.timestamp, begun + limit).await;
+        (topic_at, at, found.and_then(|found| search.visible(found)))
+    };
+    for (topic_at, at, found) in side_by_side(searches, run).await {
+        let result = &mut topics[topic_at].partitions[at];
+        *result = result_of(result.partition_index, found, ctx.api_version);
+    }
+    ctx.waited.add(begun.elapsed());
+}
+
+fn result_of(partition_index: i32, found: Found, version: i16) -> ListOffsetsPartitionResponse {
+    let mut result = ListOffsetsPartitionResponse { partition_index, ..Default::default() };
+    match found {
+        Ok(Some(found)) => {
+            (result.timestamp, result.offset) = (found.timestamp, found.offset);
+            result.leader_epoch = if version >= 4 { found.leader_epoch } else { -1 };
+        }
+        Ok(None) => {}
+        Err(ErrorCode::OffsetNotAvailable) if version < 5 => result.error_code = ErrorCode::LeaderNotAvailable.code(),
+        Err(error) => result.error_code = error.code(),
+    }
+    result
+}
+
+fn denied_topic(topic: ListOffsetsTopic) -> ListOffsetsTopicResponse {
+    let error_code = ErrorCode::TopicAuthorizationFailed.code();
+    let denied = |partition_index| ListOffsetsPartitionResponse { partition_index, error_code, ..Default::default() };
+    let partitions = topic.partitions.iter().map(|it| denied(it.partition_index)).collect();
+    ListOffsetsTopicResponse { name: topic.name, partitions, ..Default::default() }
+}
+
+fn list(broker: &Broker, topic: &str, wanted: &ListOffsetsPartition, replica_id: i32, isolation_level: i8) -> Result<Listed, ErrorCode> {
+    let partition = broker.replicas.partition(topic, wanted.partition_index)?;
+    partition.check_disk()?;
+    let log = match replica_id {
+        DEBUGGING_REPLICA => partition.log()?,
+        _ => partition.leader_log(wanted.current_leader_epoch)?,
+    };
+    let last_fetchable = match (replica_id, isolation_level) {
+        (CONSUMER, 1) => log.last_stable_offset(),
+        (CONSUMER, _) => log.high_watermark(),
+        _ => log.log_end_offset(),
+    };
+    let is_behind = replica_id == CONSUMER && !partition.knows_committed_offsets();
+    let search = Search { partition, timestamp: wanted.timestamp, last_fetchable, is_behind };
+    let on_disk = || log.offset_for_timestamp(wanted.timestamp).map_err(|error| search.partition.read_error_code(&error));
+    Ok(Listed::Now(match wanted.timestamp {
+        LATEST_TIMESTAMP if is_behind => return Err(ErrorCode::OffsetNotAvailable),
+        LATEST_TIMESTAMP => {
+            Some(TimestampAndOffset { timestamp: -1, offset: last_fetchable, leader_epoch: search.partition.leader_epoch() })
+        }
+        0.. | MAX_TIMESTAMP if broker.remote_reads.is_some() && log.is_tiered() => return Ok(Listed::Later(search)),
+        0.. | MAX_TIMESTAMP => search.visible(on_disk()?)?,
+        _ => on_disk()?,
+    }))
+}
+
+fn is_supported(timestamp: i64, version: i16) -> bool {
+    match timestamp {
+        0.. | LATEST_TIMESTAMP | EARLIEST_TIMESTAMP => true,
+        MAX_TIMESTAMP => version >= 7,
+        EARLIEST_LOCAL_TIMESTAMP => version >= 8,
+        LATEST_TIERED_TIMESTAMP => version >= 9,
+        EARLIEST_PENDING_UPLOAD_TIMESTAMP => version >= 11,
+        _ => false,
+    }
+}
+
+fn duplicates(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
+    let mut seen = HashSet::new();
+    let all = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.name, partition.partition_index)));
+    all.filter(|&(topic, partition)| !seen.insert((topic, partition))).map(|(topic, partition)| (topic.as_str(), partition)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn special_timestamps_have_their_first_versions() {
+        for (timestamp, first) in [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11), (0, 1)] {
+            assert!(is_supported(timestamp, first) && (first == 1 || !is_supported(timestamp, first - 1)), "{timestamp}");
+        }
+        assert!(!is_supported(-7, 11));
+    }
+}

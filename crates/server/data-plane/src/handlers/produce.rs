@@ -1,0 +1,581 @@
+//! Produce, versions 3-13: appends one record batch to each of any number of partitions. Sources:
+//! `KafkaApis.handleProduceRequest`, `ReplicaManager.appendRecords`,
+//! `ProduceRequest.validateRecords`.
+//!
+//! - With `acks=0` the broker sends no response. After an error it closes the connection, because
+//!   this is the only way to tell the client. With `acks=1` it answers after the leader's append.
+//!   With `acks=-1` it answers when the high watermark has passed the records, or with
+//!   REQUEST_TIMED_OUT after the request's timeout. Both also wait for a sync that `flush.messages`
+//!   asks for, and the connection appends its next produce requests meanwhile.
+//! - From version 8 on, the response to a refused batch names the records at fault (KIP-467). From
+//!   version 10 on, a response with NOT_LEADER_OR_FOLLOWER names the leader (KIP-951).
+//! - From version 13 on, requests name topics by id; an unknown id is UNKNOWN_TOPIC_ID.
+//! - Before the first batch of a transaction is appended to a partition, the transaction
+//!   coordinator verifies that the partition belongs to the transaction. From version 12 on it adds
+//!   the partition (KIP-890). Clients know TRANSACTION_ABORTABLE from version 11 on.
+//! - Differs: a topic can have its records checked against their schemas before the append.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use ottla_coordinator::transaction::ProducerIdAndEpoch;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::errors::{AppendError, RecordError};
+use ottla_log::storage::log::{AppendOrigin, AppendTransaction, LeaderAppend};
+use ottla_replication::partition::{Partition, PartitionAppendError};
+use ottla_replication::waiters::Waiter;
+use ottla_server_common::request_context::RequestContext;
+use ottla_tiered_storage::records::{CLIENT_ID_PREFIX, is_own_topic};
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::acls::AclOperation::Write;
+use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView, Batches};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_wire::protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+};
+use ottla_wire::protocol::messages::{ProduceRequest, ProduceResponse};
+use ottla_wire::protocol::records::Records;
+
+use crate::access::{Access, Resource};
+use crate::context::Broker;
+use crate::coordinators::transaction_verification::{self, TransactionSupport, Verified};
+use crate::leader_endpoints;
+use crate::reply::Answer;
+use crate::schema_validation::topic::{Produced, Rejection, TRY_AGAIN};
+
+/// The client id that may write to internal topics.
+const ADMIN_CLIENT_ID: &str = "__admin_client";
+
+/// Why the records of one partition were refused.
+#[derive(Debug)]
+struct Refusal {
+    code: ErrorCode,
+    /// Set only if Kafka sends more than the text of the error code.
+    message: Option<String>,
+    record_errors: Vec<RecordError>,
+    /// -1 if Kafka does not look it up for this error.
+    log_start_offset: i64,
+    /// The cause for the broker's log, if the response does not carry it.
+    cause: Option<String>,
+    /// Whether the log does not need it, because it is routine or was logged elsewhere.
+    is_silent: bool,
+}
+
+impl From<ErrorCode> for Refusal {
+    fn from(code: ErrorCode) -> Refusal {
+        Refusal { code, message: None, record_errors: Vec::new(), log_start_offset: -1, cause: None, is_silent: false }
+    }
+}
+
+impl From<PartitionAppendError> for Refusal {
+    fn from(error: PartitionAppendError) -> Refusal {
+        let code = error.error_code();
+        let cause = matches!(error, PartitionAppendError::Log(_)).then(|| error.to_string());
+        match error {
+            PartitionAppendError::Log(
+                AppendError::InvalidRecord { message, record_errors } | AppendError::InvalidTimestamp { message, record_errors },
+                // Kafka sends the text only if it also names records at fault.
+            ) => Refusal { message: (!record_errors.is_empty()).then_some(message), record_errors, cause, ..code.into() },
+            _ => Refusal { cause, ..code.into() },
+        }
+    }
+}
+
+impl Refusal {
+    fn of_append(partition: &Partition, error: PartitionAppendError) -> Refusal {
+        let log_start_offset = if tells_log_start(&error) { partition.log().map_or(-1, |log| log.log_start_offset()) } else { -1 };
+        Refusal { log_start_offset, ..error.into() }
+    }
+
+    fn of_schemas(partition: &Partition, rejection: Rejection) -> Refusal {
+        match rejection {
+            Rejection::Records(error) => Refusal::of_append(partition, PartitionAppendError::Log(error)),
+            // Schema validation logs why it asks for a retry.
+            Rejection::Batch(code, message) => Refusal { message, is_silent: code == TRY_AGAIN, ..code.into() },
+        }
+    }
+
+    fn log(&self, broker: &Broker, ctx: &RequestContext, topic: &str, partition: i32) {
+        if !self.is_silent {
+            let of_record = self.record_errors.first().map(|error| error.message.as_str());
+            let reason = of_record.or(self.cause.as_deref()).or(self.message.as_deref()).unwrap_or(self.code.message());
+            broker.rejected_records.log(broker.clock.monotonic_ms(), ctx, (topic, partition), self.code, reason);
+        }
+    }
+}
+
+/// A partition that still waits for its replicas or for a sync: the place of its response, and the
+/// last offset that it waits for.
+struct Pending {
+    partition: Arc<Partition>,
+    topic_at: usize,
+    partition_at: usize,
+    last_offset: i64,
+    leader_epoch: i32,
+}
+
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ProduceRequest) -> Answer<ProduceResponse> {
+    let image = broker.image();
+    let acks = request.acks;
+    let transaction = match Transaction::of(broker, ctx, &image, &request).await {
+        Ok(transaction) => transaction,
+        Err(error) => {
+            for topic in &request.topic_data {
+                let name = image.topics.topic_by_id(topic.topic_id).map_or(topic.name.as_str(), |found| found.name.as_str());
+                if let Some(data) = topic.partition_data.first() {
+                    Refusal::from(error).log(broker, ctx, name, data.index);
+                }
+            }
+            return refuse_all(request, error);
+        }
+    };
+    let shared = Shared { broker, ctx, image: &image, acks, transaction };
+    let mut pending = Vec::new();
+    let mut responses: Vec<TopicProduceResponse> = Vec::with_capacity(request.topic_data.len());
+    for topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
+        let topic_at = responses.len();
+        responses.push(append_topic(&shared, topic, topic_at, &mut pending).await);
+    }
+    if acks == 0 {
+        return without_response(&responses);
+    }
+    if !pending.is_empty() {
+        let started = Instant::now();
+        let _waiting = broker.metrics.requests.waits(ctx.api);
+        ctx.connection.set_produce_waits(true);
+        wait_for_partitions(&mut responses, pending, acks, request.timeout_ms).await;
+        ctx.waited.add(started.elapsed());
+    }
+    let node_endpoints = name_leaders(broker, ctx, &mut responses);
+    Answer::Response(ProduceResponse { responses, node_endpoints, ..Default::default() })
+}
+
+/// Returns the answer to a request with `acks=0`. If there was an error, closing the connection is
+/// the only way to tell the client.
+fn without_response(responses: &[TopicProduceResponse]) -> Answer<ProduceResponse> {
+    let failed = responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)));
+    let mut failed = failed.filter(|(_, partition)| partition.error_code != ErrorCode::None.code());
+    match failed.next() {
+        None => Answer::Nothing,
+        Some((topic, partition)) => Answer::Close(format!(
+            "a produce request with acks=0 failed for {}-{}: {}",
+            topic.name,
+            partition.index,
+            ErrorCode::from_code(partition.error_code).name()
+        )),
+    }
+}
+
+/// Refuses every partition of a request with the same error.
+fn refuse_all(request: ProduceRequest, error: ErrorCode) -> Answer<ProduceResponse> {
+    let topics = request.topic_data.into_iter();
+    let responses: Vec<TopicProduceResponse> = topics
+        .map(|topic| TopicProduceResponse {
+            partition_responses: topic.partition_data.iter().map(|it| refused(it.index, error.into())).collect(),
+            name: topic.name,
+            topic_id: topic.topic_id,
+            ..Default::default()
+        })
+        .collect();
+    if request.acks == 0 {
+        return without_response(&responses);
+    }
+    Answer::Response(ProduceResponse { responses, ..Default::default() })
+}
+
+/// The transaction to which a request's batches belong. The default is for a request without one.
+#[derive(Default)]
+struct Transaction {
+    /// Whether the log must refuse batches of a transaction that is not verified.
+    verify: bool,
+    verified: HashMap<TopicPartition, Verified>,
+    support: Option<TransactionSupport>,
+}
+
+impl Transaction {
+    /// Verifies the partitions for which the request has transactional batches.
+    async fn of(broker: &Broker, ctx: &RequestContext, image: &MetadataImage, request: &ProduceRequest) -> Result<Transaction, ErrorCode> {
+        let mut batches = Vec::new();
+        let mut producer = None;
+        let mut transactional_id = None;
+        for topic in &request.topic_data {
+            for data in &topic.partition_data {
+                let Some(Records::Bytes(records)) = &data.records else { continue };
+                let Some(header) = BatchHeader::parse(records).ok().filter(|it| it.is_transactional()) else { continue };
+                if transactional_id.is_none() {
+                    transactional_id = Some(authorized_transactional_id(broker.access(ctx), request)?);
+                }
+                if !header.has_producer_id() {
+                    continue;
+                }
+                let this = ProducerIdAndEpoch { producer_id: header.producer_id, producer_epoch: header.producer_epoch };
+                if *producer.get_or_insert(this) != this {
+                    return Err(ErrorCode::InvalidProducerIdMapping);
+                }
+                let name = match ctx.api_version {
+                    13.. => image.topics.topic_by_id(topic.topic_id).map(|topic| topic.name.as_str()),
+                    _ => Some(topic.name.as_str()),
+                };
+                // A batch that will be refused must not add its partition to the transaction.
+                let may_join = |name: &&str| {
+                    image.topics.partition(name, data.index).is_some()
+                        && validate(ctx.api_version, records).is_ok()
+                        && broker.access(ctx).silently().may(Write, Resource::topic(name))
+                };
+                if let Some(name) = name.filter(may_join) {
+                    batches.push((TopicPartition::new(name, data.index), header.base_sequence));
+                }
+            }
+        }
+        let (Some(producer), Some(transactional_id)) = (producer, transactional_id) else { return Ok(Transaction::default()) };
+        let support = TransactionSupport::of_produce(ctx.api_version);
+        let verified = transaction_verification::verify(broker, transactional_id, producer, &batches, support).await;
+        Ok(Transaction { verify: transaction_verification::is_required(broker), verified, support: Some(support) })
+    }
+
+    /// Returns what the log needs to know of the transaction when it appends to a partition, or why
+    /// the append is refused.
+    fn of_partition(&self, topic: &str, partition: i32) -> Result<AppendTransaction, Refusal> {
+        if self.support.is_none() {
+            return Ok(AppendTransaction::default());
+        }
+        let verified = self.verified.get(&TopicPartition::new(topic, partition)).copied().unwrap_or(Ok(None));
+        let guard = verified.map_err(|error| {
+            let unverified = |code: ErrorCode| {
+                let message =
+                    format!("Unable to verify the partition has been added to the transaction. Underlying error: {}", error.name());
+                Refusal { message: Some(message), is_silent: true, ..code.into() }
+            };
+            match error {
+                ErrorCode::InvalidTxnState => {
+                    let message = Some("Partition was not added to the transaction".to_owned());
+                    Refusal { message, ..error.into() }
+                }
+                // Older clients do not retry after these errors. After NOT_ENOUGH_REPLICAS they do,
+                // without fetching the metadata first.
+                ErrorCode::NetworkException
+                | ErrorCode::CoordinatorLoadInProgress
+                | ErrorCode::CoordinatorNotAvailable
+                | ErrorCode::NotCoordinator => unverified(ErrorCode::NotEnoughReplicas),
+                ErrorCode::ConcurrentTransactions if self.support != Some(TransactionSupport::AddPartition) => {
+                    unverified(ErrorCode::NotEnoughReplicas)
+                }
+                error => error.into(),
+            }
+        })?;
+        Ok(AppendTransaction { verify: self.verify, guard, ..AppendTransaction::default() })
+    }
+}
+
+/// Returns the transactional id of a request with transactional batches, if the client may use it.
+fn authorized_transactional_id<'a>(access: Access<'_>, request: &'a ProduceRequest) -> Result<&'a str, ErrorCode> {
+    let id = request.transactional_id.as_deref().ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+    access.check(Write, Resource::transactional_id(id)).map(|()| id)
+}
+
+/// What the partitions of a request have in common.
+struct Shared<'a> {
+    broker: &'a Broker,
+    ctx: &'a RequestContext,
+    image: &'a MetadataImage,
+    acks: i16,
+    transaction: Transaction,
+}
+
+async fn append_topic(shared: &Shared<'_>, topic: TopicProduceData, topic_at: usize, pending: &mut Vec<Pending>) -> TopicProduceResponse {
+    let &Shared { broker, ctx, image, .. } = shared;
+    let mut response =
+        TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, partition_responses: Vec::new(), ..Default::default() };
+    let by_id = ctx.api_version >= 13;
+    let mut refusal = None;
+    if by_id {
+        match image.topics.topic_by_id(response.topic_id) {
+            Some(found) => response.name = found.name.clone(),
+            None => refusal = Some(ErrorCode::UnknownTopicId),
+        }
+    }
+    if refusal.is_none() {
+        refusal = broker.access(ctx).for_partitions(topic.partition_data.len()).check(Write, Resource::topic(&response.name)).err();
+    }
+    let is_counted = refusal.is_none() && image.topics.topic(&response.name).is_some();
+    // Differs: in Kafka a copy of all topics can write another cluster's deletions into the list of segments.
+    let is_of_broker = || ctx.client_id.as_deref().is_some_and(|id| id.starts_with(CLIENT_ID_PREFIX));
+    if (topic_name::is_internal(&response.name) || (broker.tiering.is_some() && is_own_topic(&response.name) && !is_of_broker()))
+        && image.topics.topic(&response.name).is_some()
+        && ctx.client_id.as_deref() != Some(ADMIN_CLIENT_ID)
+    {
+        refusal = refusal.or(Some(ErrorCode::InvalidTopicException));
+    }
+    let counters = is_counted.then(|| broker.metrics.topics.of(&response.name));
+    for data in topic.partition_data {
+        let index = data.index;
+        let partition_at = response.partition_responses.len();
+        let bytes = data.records.as_ref().map_or(0, Records::len);
+        let appended = match refusal {
+            Some(code) => Err(code.into()),
+            None => append_partition(shared, &response.name, by_id.then_some(response.topic_id), data).await,
+        };
+        if let Some(counters) = &counters {
+            counters.produced(bytes, appended.as_ref().ok().map(|appended| appended.records));
+        }
+        if let Err(refusal) = &appended {
+            refusal.log(broker, ctx, &response.name, index);
+        }
+        response.partition_responses.push(match appended {
+            Ok(Appended { response: appended, wait_for, .. }) => {
+                pending.extend(wait_for.map(|(partition, leader_epoch, last_offset)| Pending {
+                    partition,
+                    topic_at,
+                    partition_at,
+                    last_offset,
+                    leader_epoch,
+                }));
+                PartitionProduceResponse { index, ..appended }
+            }
+            Err(refusal) => refused(index, refusal),
+        });
+    }
+    response
+}
+
+/// The result of appending one partition's records.
+struct Appended {
+    response: PartitionProduceResponse,
+    /// The number of records that were appended.
+    records: usize,
+    /// The partition, its leader epoch and the last offset, if the request must wait for them.
+    wait_for: Option<(Arc<Partition>, i32, i64)>,
+}
+
+async fn append_partition(
+    shared: &Shared<'_>,
+    topic: &str,
+    topic_id: Option<Uuid>,
+    data: PartitionProduceData,
+) -> Result<Appended, Refusal> {
+    let &Shared { broker, ctx, acks, .. } = shared;
+    let partition = broker.replicas.partition(topic, data.index)?;
+    if topic_id.is_some_and(|id| id != partition.topic_id()) {
+        return Err(ErrorCode::UnknownTopicId.into());
+    }
+    let configs = &broker.dynamic_config;
+    if configs.has_lacked_timestamp_type()
+        && !is_own_topic(topic)
+        && partition.log().is_ok_and(|log| !configs.is_timestamp_type_right(shared.image, topic, &log.config()))
+    {
+        return Err(ErrorCode::KafkaStorageError.into());
+    }
+    let records = match data.records {
+        Some(Records::Bytes(bytes)) => bytes,
+        // A request never contains a file. An absent field has no batches.
+        Some(Records::File(_)) | None => Bytes::new(),
+    };
+    let batch = validate(ctx.api_version, &records)?;
+    if !(-1..=1).contains(&acks) {
+        return Err(ErrorCode::InvalidRequiredAcks.into());
+    }
+    if partition.is_stalled() {
+        Box::pin(partition.await_disk(acks != 0)).await?;
+    }
+    let transaction = shared.transaction.of_partition(topic, data.index)?;
+    let mut known = None;
+    if let Some(validated) = broker.schema_validation.of(topic) {
+        let (client, waited, patience) = (&ctx.client_address, &ctx.waited, &ctx.connection.leader_patience);
+        let produced = Produced { client, waited, patience, queue: &broker.append_queue, partition: &partition, batch: &batch };
+        let checked = Box::pin(validated.check(produced)).await;
+        known = Some(checked.map_err(|rejection| Refusal::of_schemas(&partition, rejection))?);
+    }
+    let append = LeaderAppend { origin: AppendOrigin::Client, transaction };
+    let append = |content| {
+        let info =
+            partition.append_inspected(batch.bytes(), content, append, acks).map_err(|error| Refusal::of_append(&partition, error))?;
+        let is_done = is_acknowledged(&partition, acks, info.last_offset, info.last_leader_epoch)?;
+        Ok::<_, Refusal>((info, is_done))
+    };
+    let mut appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
+    if appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower)
+        && partition.comes_to_lead(&ctx.connection.leader_patience).await
+    {
+        appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
+    }
+    let (info, is_done) = appended?;
+    let response = PartitionProduceResponse {
+        base_offset: info.first_offset,
+        log_append_time_ms: info.log_append_time_ms,
+        log_start_offset: info.log_start_offset,
+        ..Default::default()
+    };
+    let wait_for = (!is_done).then_some((partition, info.last_leader_epoch, info.last_offset));
+    // Records that were in the log already must not be counted again.
+    let records = if info.duplicate { 0 } else { usize::try_from(info.record_count).unwrap_or(0) };
+    Ok(Appended { response, records, wait_for })
+}
+
+/// Returns whether the records up to and including `last_offset` are as safe as `acks` demands.
+fn is_acknowledged(partition: &Partition, acks: i16, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
+    match acks {
+        -1 => partition.is_replicated(last_offset, leader_epoch),
+        1 if partition.awaits_sync() => partition.is_settled(last_offset, leader_epoch),
+        _ => Ok(true),
+    }
+}
+
+/// Returns whether the response to this error says where the log starts. It does not for errors
+/// that Kafka expects. Source: `ReplicaManager.appendToLocalLog`.
+fn tells_log_start(error: &PartitionAppendError) -> bool {
+    use AppendError::{CorruptMessage, MessageTooLarge, RecordListTooLarge, Storage};
+    match error {
+        PartitionAppendError::Refused(code) => *code == ErrorCode::NotEnoughReplicas,
+        PartitionAppendError::Log(error) => !matches!(error, Storage(_) | CorruptMessage(_) | MessageTooLarge(_) | RecordListTooLarge(_)),
+    }
+}
+
+/// Returns the one batch of magic 2 that a produce request may have for a partition.
+fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, Refusal> {
+    let invalid = |cause: &str| Err(Refusal { cause: Some(cause.to_owned()), ..ErrorCode::InvalidRecord.into() });
+    let corrupt = |message| Err(Refusal { message: Some(message), ..ErrorCode::CorruptMessage.into() });
+    let mut batches = Batches::new(records);
+    let batch = match batches.next() {
+        // Like Kafka, this broker treats an incomplete batch as if it were absent.
+        None | Some(Err(BatchError::Truncated { .. })) => return invalid("The request has no complete record batch."),
+        Some(Err(BatchError::OldMagic { .. })) => return invalid("Message formats before version 2 are not supported."),
+        Some(Err(BatchError::InvalidMagic { magic, .. })) => return corrupt(format!("Invalid magic found in record: {magic}")),
+        Some(Err(BatchError::InvalidLength { length, .. })) if length < 14 => {
+            return corrupt(format!("Record size {length} is less than the minimum record overhead (14)"));
+        }
+        Some(Err(_)) => return Err(ErrorCode::CorruptMessage.into()),
+        Some(Ok(batch)) => batch,
+    };
+    if version < 7 && batch.header().compression().is_ok_and(|compression| compression == Compression::Zstd) {
+        return Err(ErrorCode::UnsupportedCompressionType.into());
+    }
+    if batches.next().is_some_and(|next| !matches!(next, Err(BatchError::Truncated { .. }))) {
+        return invalid("The request has more than one record batch for the partition.");
+    }
+    Ok(batch)
+}
+
+fn refused(index: i32, refusal: Refusal) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        index,
+        error_code: refusal.code.code(),
+        base_offset: -1,
+        log_start_offset: refusal.log_start_offset,
+        record_errors: refusal
+            .record_errors
+            .into_iter()
+            .map(|error| BatchIndexAndErrorMessage {
+                batch_index: error.batch_index,
+                batch_index_error_message: Some(error.message),
+                ..Default::default()
+            })
+            .collect(),
+        error_message: refusal.message,
+        ..Default::default()
+    }
+}
+
+/// Waits until every pending partition is acknowledged or has an error, or until the time is up.
+async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending: Vec<Pending>, acks: i16, timeout_ms: i32) {
+    let waiter = Waiter::new();
+    let _registrations: Vec<_> = pending.iter().map(|pending| pending.partition.register(&waiter)).collect();
+    // The timeout is only for the replicas, as in Kafka.
+    let timeout_ms = if acks == -1 { timeout_ms } else { i32::MAX };
+    let deadline = tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    loop {
+        pending.retain(|pending| {
+            let Pending { partition, last_offset, leader_epoch, .. } = pending;
+            let outcome = if acks == -1 {
+                partition.is_replicated(*last_offset, *leader_epoch)
+            } else {
+                partition.is_settled(*last_offset, *leader_epoch)
+            };
+            if let Err(code) = outcome {
+                responses[pending.topic_at].partition_responses[pending.partition_at].error_code = code.code();
+            }
+            outcome == Ok(false)
+        });
+        if pending.is_empty() {
+            return;
+        }
+        if tokio::time::timeout_at(deadline, waiter.woken()).await.is_err() {
+            for pending in pending {
+                responses[pending.topic_at].partition_responses[pending.partition_at].error_code = ErrorCode::RequestTimedOut.code();
+            }
+            return;
+        }
+    }
+}
+
+/// Tells clients that sent the request to the wrong broker which broker leads the partition.
+/// Returns the endpoints of these leaders.
+fn name_leaders(broker: &Broker, ctx: &RequestContext, responses: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
+    if ctx.api_version < 10 {
+        return Vec::new();
+    }
+    let (image, mut leaders) = (broker.image(), Vec::new());
+    for topic in responses {
+        for partition in &mut topic.partition_responses {
+            if partition.error_code != ErrorCode::NotLeaderOrFollower.code() {
+                continue;
+            }
+            let Some((leader_id, leader_epoch)) = leader_endpoints::leader_of(broker, &image, &topic.name, partition.index) else {
+                continue;
+            };
+            partition.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+            leaders.push(leader_id);
+        }
+    }
+    leader_endpoints::of(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
+        node_id,
+        host,
+        port,
+        rack,
+        ..Default::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_wire::protocol::batch::BatchBuilder;
+
+    fn batch(compression: Compression) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(compression);
+        builder.append(1, None, Some(b"value"), &[]).expect("a small record");
+        builder.finish_vec().expect("a batch")
+    }
+
+    fn code(version: i16, records: &[u8]) -> ErrorCode {
+        validate(version, records).err().map_or(ErrorCode::None, |refusal| refusal.code)
+    }
+
+    #[test]
+    fn a_partition_gets_exactly_one_batch() {
+        let one = batch(Compression::None);
+        assert_eq!(code(3, &one), ErrorCode::None);
+        assert_eq!(code(3, &[one.clone(), one.clone()].concat()), ErrorCode::InvalidRecord);
+        assert_eq!(code(3, b""), ErrorCode::InvalidRecord);
+        assert_eq!(code(3, &one[..20]), ErrorCode::InvalidRecord);
+    }
+
+    #[test]
+    fn zstd_needs_version_7() {
+        let zstd = batch(Compression::Zstd);
+        assert_eq!(code(6, &zstd), ErrorCode::UnsupportedCompressionType);
+        assert_eq!(code(7, &zstd), ErrorCode::None);
+    }
+
+    #[test]
+    fn old_formats_are_invalid_records() {
+        let mut old = batch(Compression::None);
+        old[16] = 1;
+        assert_eq!(code(9, &old), ErrorCode::InvalidRecord);
+    }
+}

@@ -1,0 +1,68 @@
+//! WriteTxnMarkers, versions 1-2: writes markers that end transactions to partitions that this
+//! broker leads. A transaction coordinator sends the request, or an operator who ends a hanging
+//! transaction. Source: `KafkaApis.handleWriteTxnMarkersRequest`.
+//!
+//! - Version 2 has the transaction.version of the marker's producer (KIP-1228); before, it is 0.
+//!
+//! As in Kafka, the response groups the results by producer id.
+
+use std::sync::Arc;
+
+use ottla_controller::refusal::Refuse;
+use ottla_coordinator::runtime::TransactionMarker;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::acls::AclOperation::{Alter, ClusterAction};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use ottla_wire::protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
+use ottla_wire::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+
+use crate::access::Resource;
+use crate::context::Broker;
+
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+    if let Err(error) = broker.access(ctx).or_on_cluster(Alter).check(ClusterAction, Resource::CLUSTER) {
+        return request.refuse(error);
+    }
+    ctx.exempt_from_quotas();
+    let markers: Vec<(TransactionMarker, Vec<TopicPartition>)> = request.markers.into_iter().map(marker).collect();
+    let producer_ids: Vec<i64> = markers.iter().map(|(marker, _)| marker.producer_id).collect();
+    let mut response = WriteTxnMarkersResponse::default();
+    for (producer_id, results) in producer_ids.into_iter().zip(broker.transactions.markers().write_here(markers).await) {
+        let at = response.markers.iter().position(|known| known.producer_id == producer_id).unwrap_or_else(|| {
+            response.markers.push(WritableTxnMarkerResult { producer_id, ..Default::default() });
+            response.markers.len() - 1
+        });
+        results.into_iter().for_each(|(partition, error)| add(&mut response.markers[at], partition, error));
+    }
+    response
+}
+
+fn marker(it: WritableTxnMarker) -> (TransactionMarker, Vec<TopicPartition>) {
+    let marker = TransactionMarker {
+        producer_id: it.producer_id,
+        producer_epoch: it.producer_epoch,
+        coordinator_epoch: it.coordinator_epoch,
+        commit: it.transaction_result,
+        transaction_version: i16::from(it.transaction_version),
+    };
+    let topics = it.topics.into_iter();
+    let partitions =
+        topics.flat_map(|topic| topic.partition_indexes.into_iter().map(move |it| TopicPartition::new(topic.name.clone(), it)));
+    (marker, partitions.collect())
+}
+
+fn add(result: &mut WritableTxnMarkerResult, partition: TopicPartition, error: ErrorCode) {
+    let at = result.topics.iter().position(|topic| topic.name == partition.topic).unwrap_or_else(|| {
+        result.topics.push(WritableTxnMarkerTopicResult { name: partition.topic.clone(), ..Default::default() });
+        result.topics.len() - 1
+    });
+    let partitions = &mut result.topics[at].partitions;
+    // If a request has two markers for one partition, the response has the result of the later one.
+    partitions.retain(|known| known.partition_index != partition.partition);
+    let partition_index = partition.partition;
+    partitions.push(WritableTxnMarkerPartitionResult { partition_index, error_code: error.code(), ..Default::default() });
+}

@@ -1,0 +1,156 @@
+//! Calls to the other brokers of the cluster, on the listener that `inter.broker.listener.name`
+//! names. Source: `InterBrokerSendThread`.
+//!
+//! A coordinator is the leader of a partition of its topic, so [`InterBroker::leader`] finds both.
+//! What this broker leads itself is reached by a function call and never comes here.
+
+pub(crate) mod batches;
+// Not `cfg(test)`, because the tests of another crate use it too.
+pub mod mock;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::conn::{ConnectionOptions, RequestError};
+use ottla_client::nodes::{NodeConnections, NodeCredentials, NodeError, Purpose};
+use ottla_client::troubles::Troubles;
+use ottla_control_plane::config::BrokerConfig;
+use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::protocol::codec::{Message as _, Request};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+/// How long it may take to connect to another broker.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// A longer response closes the connection.
+const MAX_RESPONSE_BYTES: usize = 100 << 20;
+
+/// The other brokers, as the metadata describes them. Shared as an `Arc`.
+pub struct InterBroker {
+    broker_id: i32,
+    listener_name: String,
+    request_timeout: Duration,
+    metadata: Arc<MetadataCache>,
+    connections: NodeConnections,
+    troubles: Troubles,
+}
+
+/// The place of a partition's leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Leader {
+    ThisBroker,
+    Other(i32),
+}
+
+impl InterBroker {
+    pub fn new(config: &BrokerConfig, metadata: Arc<MetadataCache>, credentials: NodeCredentials) -> Arc<InterBroker> {
+        let request_timeout = Duration::from_millis(u64::try_from(config.request_timeout_ms).unwrap_or(0));
+        let options = ConnectionOptions {
+            client_id: format!("broker-{}", config.node_id),
+            setup_timeout: SETUP_TIMEOUT,
+            request_timeout,
+            send_buffer: None,
+            receive_buffer: None,
+            max_response_bytes: MAX_RESPONSE_BYTES,
+        };
+        Arc::new(InterBroker {
+            broker_id: config.node_id,
+            listener_name: config.inter_broker_listener_name.clone(),
+            request_timeout,
+            metadata,
+            connections: NodeConnections::with_credentials(options, credentials),
+            troubles: Troubles::default(),
+        })
+    }
+
+    /// Returns the broker that leads a partition, or `None` if there is no leader or no such
+    /// partition.
+    pub fn leader(&self, topic: &str, partition: i32) -> Option<Leader> {
+        match self.metadata.image().topics.partition(topic, partition)?.leader {
+            id if id == self.broker_id => Some(Leader::ThisBroker),
+            id if id < 0 => None,
+            id => Some(Leader::Other(id)),
+        }
+    }
+
+    /// Sends a request to another broker in the highest common version. Returns NETWORK_EXCEPTION
+    /// if there is no response, which is certain once the broker is fenced.
+    pub async fn call<R: Request>(&self, broker: i32, request: &R) -> Result<R::Response, ErrorCode> {
+        let image = self.metadata.image();
+        let address = self.address(&image, broker).ok_or(ErrorCode::NetworkException)?;
+        let answer = tokio::select! {
+            answer = self.connections.call(Purpose::Coordination(R::KEY), address, request, self.request_timeout) => answer,
+            () = self.fenced(broker) => return Err(ErrorCode::NetworkException),
+        };
+        let response = answer.map_err(|error| self.report_failure(broker, address, &error))?;
+        let mut is_denied = false;
+        response.each_error_code(&mut |code| is_denied |= code == ErrorCode::ClusterAuthorizationFailed.code());
+        if is_denied {
+            self.note_trouble(broker, address, "it denies this node CLUSTER_ACTION");
+        } else {
+            self.troubles.succeeded(address);
+        }
+        Ok(response)
+    }
+
+    /// Logs why a request to another broker has failed, and returns the error code for it.
+    fn report_failure(&self, broker: i32, address: (&str, u16), error: &NodeError) -> ErrorCode {
+        self.note_trouble(broker, address, &error.to_string());
+        match error {
+            NodeError::Request(RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }) => ErrorCode::UnsupportedVersion,
+            _ => ErrorCode::NetworkException,
+        }
+    }
+
+    fn note_trouble(&self, broker: i32, address: (&str, u16), cause: &str) {
+        self.troubles.failed(address, format!("this broker cannot work with broker {broker}: {cause}"));
+    }
+
+    /// Waits until a broker is fenced or has no address any more.
+    async fn fenced(&self, broker: i32) {
+        self.metadata.wait_for(|image| self.address(image, broker).is_none()).await;
+    }
+
+    /// Sends a request to a broker whether or not it is fenced, for a node whose metadata may be old.
+    pub async fn call_registered<R: Request>(&self, broker: i32, request: &R) -> Option<R::Response> {
+        let image = self.metadata.image();
+        let endpoint = image.cluster.broker(broker)?.listener(&self.listener_name)?;
+        self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, self.request_timeout).await.ok()
+    }
+
+    /// Returns where a broker can be reached, unless it is fenced.
+    fn address<'a>(&self, image: &'a MetadataImage, broker: i32) -> Option<(&'a str, u16)> {
+        let endpoint = image.cluster.broker(broker).filter(|broker| !broker.fenced)?.listener(&self.listener_name)?;
+        Some((endpoint.host.as_str(), endpoint.port))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::mock::{Mock, PEER};
+    use super::*;
+    use ottla_wire::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+
+    #[tokio::test]
+    async fn a_broker_is_called_where_the_metadata_says() {
+        let mock = Mock::start(|_: ListGroupsRequest| async { ListGroupsResponse { error_code: 7, ..Default::default() } }).await;
+        let response = mock.brokers.call(PEER, &ListGroupsRequest::default()).await;
+        assert_eq!(response.expect("an answer").error_code, 7);
+        assert_eq!(mock.brokers.call(PEER + 1, &ListGroupsRequest::default()).await.err(), Some(ErrorCode::NetworkException));
+    }
+
+    #[tokio::test]
+    async fn a_call_ends_when_its_broker_is_fenced() {
+        let (asked, mut has_asked) = tokio::sync::mpsc::unbounded_channel();
+        let mock = Mock::start(move |_: ListGroupsRequest| {
+            asked.send(()).expect("the test runs");
+            std::future::pending()
+        })
+        .await;
+        let brokers = Arc::clone(&mock.brokers);
+        let call = tokio::spawn(async move { brokers.call(PEER, &ListGroupsRequest::default()).await });
+        has_asked.recv().await.expect("a request");
+        mock.register(true);
+        assert_eq!(call.await.expect("no panic").err(), Some(ErrorCode::NetworkException));
+    }
+}

@@ -1,0 +1,36 @@
+//! Finds the leaders that a Produce or Fetch response names, and their addresses, so that the client
+//! need not ask for them (KIP-951). Source: `KafkaApis.getCurrentLeader`.
+
+use std::collections::BTreeSet;
+
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::internal::Collect;
+
+use crate::context::Broker;
+
+/// Returns a partition's leader and leader epoch.
+pub(crate) fn leader_of(broker: &Broker, image: &MetadataImage, topic: &str, partition: i32) -> Option<(i32, i32)> {
+    // A replica here knows of a new leader, and refuses requests, before the image is published.
+    let replica = broker.replicas.partition(topic, partition).map(|replica| replica.registration());
+    let registration = replica.ok().or_else(|| image.topics.partition(topic, partition).cloned())?;
+    Some((registration.leader, registration.leader_epoch))
+}
+
+/// Returns the endpoint of each of the `leaders` once, on the listener that the client uses.
+/// `make(id, host, port, rack)` builds the result's entries.
+pub(crate) fn of<T>(
+    image: &MetadataImage,
+    listener_name: &str,
+    leaders: Vec<i32>,
+    make: impl Fn(i32, String, i32, Option<String>) -> T,
+) -> Vec<T> {
+    let leaders: BTreeSet<i32> = leaders.into_iter().collect_set();
+    leaders
+        .into_iter()
+        .filter_map(|id| {
+            let broker = image.cluster.broker(id).filter(|broker| !broker.fenced)?;
+            let endpoint = broker.listener(listener_name)?;
+            Some(make(id, endpoint.host.clone(), i32::from(endpoint.port), broker.rack.clone()))
+        })
+        .collect()
+}

@@ -1,0 +1,113 @@
+//! Counts what the changes of partitions in the metadata show: the elections in which records were
+//! lost or might have been, and the replicas that leave or join an ISR. Sources:
+//! `ControllerMetricsChanges`, `TopicDelta`, `AlterPartitionListener`.
+//!
+//! Differs: Kafka's leader counts only the changes of an ISR that it has asked for. Here it also
+//! counts those of the controller, which removes a broker that is fenced or stops.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{LeaderRecoveryState, MetadataImage};
+use ottla_log::metadata::publisher::Publisher;
+
+/// Counts elections from the start of the node on. It learns of them from the metadata.
+#[derive(Debug, Default)]
+pub struct Elections {
+    node_id: i32,
+    unclean: AtomicU64,
+    from_eligible: AtomicU64,
+    isr_shrinks: AtomicU64,
+    isr_expands: AtomicU64,
+}
+
+impl Elections {
+    pub fn new(node_id: i32) -> Elections {
+        Elections { node_id, ..Elections::default() }
+    }
+
+    /// Returns how many replicas have left, and how many have joined, an ISR that this node leads.
+    pub fn isr_changes(&self) -> (u64, u64) {
+        (self.isr_shrinks.load(Ordering::Relaxed), self.isr_expands.load(Ordering::Relaxed))
+    }
+
+    /// Returns the number of elections in which the new leader was not in sync.
+    pub fn unclean(&self) -> u64 {
+        self.unclean.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of elections of an eligible leader replica (KIP-966).
+    pub fn of_eligible(&self) -> u64 {
+        self.from_eligible.load(Ordering::Relaxed)
+    }
+}
+
+impl Publisher for Elections {
+    fn name(&self) -> &str {
+        "ElectionMetrics"
+    }
+
+    fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        for (topic, changes) in delta.changed_topics() {
+            // A new partition has had no other leader.
+            let Some(before) = delta.image().topics.topic_by_id(topic.id) else { continue };
+            for &index in &changes.partitions {
+                let after = image.topics.partition(&topic.name, index);
+                let (Some(before), Some(after)) = (before.partition(index), after) else { continue };
+                if after.leader == self.node_id {
+                    // A replica that a reassignment has removed has not fallen behind.
+                    let left = before.isr.iter().filter(|&id| !after.isr.contains(id) && after.replicas.contains(id)).count();
+                    let joined = after.isr.iter().filter(|&id| !before.isr.contains(id)).count();
+                    self.isr_shrinks.fetch_add(left as u64, Ordering::Relaxed);
+                    self.isr_expands.fetch_add(joined as u64, Ordering::Relaxed);
+                }
+                if after.leader == before.leader || !after.has_leader() {
+                    continue;
+                }
+                if after.leader_recovery_state == LeaderRecoveryState::Recovering {
+                    self.unclean.fetch_add(1, Ordering::Relaxed);
+                }
+                if before.elr.contains(&after.leader) {
+                    self.from_eligible.fetch_add(1, Ordering::Relaxed);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_wire::protocol::messages::{PartitionChangeRecord, PartitionRecord, TopicRecord};
+
+    #[test]
+    fn elections_count_from_the_second_leader_on() {
+        let elections = Elections::new(2);
+        let mut image = Arc::new(MetadataImage::default());
+        let mut publish = |records: Vec<MetadataRecord>| {
+            let mut delta = MetadataDelta::new(Arc::clone(&image));
+            records.iter().for_each(|record| delta.replay(record).expect("replayed"));
+            image = Arc::new(delta.apply(Provenance::default()));
+            elections.publish(&delta, &image);
+            (elections.unclean(), elections.of_eligible())
+        };
+        let topic_id = Uuid::from_u128(1000);
+        let topic = TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() };
+        let partition = PartitionRecord { topic_id, replicas: vec![1, 2], isr: vec![1, 2], leader: 1, ..Default::default() };
+        assert_eq!(publish(vec![topic.into(), partition.into()]), (0, 0));
+
+        let elect = |leader, isr: &[i32]| PartitionChangeRecord { topic_id, leader, isr: Some(isr.to_vec()), ..Default::default() };
+        assert_eq!(publish(vec![elect(2, &[2]).into()]), (0, 0));
+        assert_eq!(elections.isr_changes(), (1, 0));
+        let eligible = PartitionChangeRecord { eligible_leader_replicas: Some(vec![2]), ..elect(-1, &[]) };
+        assert_eq!(publish(vec![eligible.into()]), (0, 0));
+        assert_eq!(publish(vec![elect(2, &[2]).into()]), (0, 1));
+        let unclean = PartitionChangeRecord { leader_recovery_state: 1, ..elect(1, &[1]) };
+        assert_eq!(publish(vec![unclean.into()]), (1, 1));
+        assert_eq!(elections.isr_changes(), (1, 1), "the last change is of another leader");
+    }
+}

@@ -1,0 +1,94 @@
+//! Keeps earlier values of the counters, for metrics about the last minutes: quantiles and rates.
+//!
+//! It keeps the readings of a few scrapes that are at least a minute apart, so that scrapes by
+//! several readers do not shorten the period of a metric. It keeps nothing for a broker that nobody
+//! scrapes.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_control_plane::quorum::QuorumMeasures;
+use ottla_service::exposition::Distribution;
+use ottla_wire::common::histogram::Observations;
+
+use super::requests::ApiReading;
+
+/// The length of "the last minutes". Kafka's own histograms give about half of their weight to
+/// values from this period.
+const WINDOW_MS: u64 = 5 * 60_000;
+const INTERVAL_MS: u64 = 60_000;
+
+/// The values of the counters at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Readings {
+    /// In monotonic milliseconds.
+    pub at_ms: u64,
+    pub requests: Vec<ApiReading>,
+    pub flushes: Observations,
+    /// The total working time of all threads that serve requests.
+    pub busy: Duration,
+    pub quorum: QuorumMeasures,
+}
+
+impl Readings {
+    /// Returns the distribution of one of the durations of an API's requests, since `earlier` and
+    /// since the start.
+    pub fn durations(&self, earlier: &Readings, api: &ApiReading, of: fn(&ApiReading) -> &Observations) -> Distribution {
+        let before = earlier.requests.iter().find(|before| before.name == api.name);
+        let total = of(api).clone();
+        Distribution { recent: before.map_or_else(|| total.clone(), |before| total.since(of(before))), total }
+    }
+
+    pub fn seconds_since(&self, earlier: &Readings) -> f64 {
+        self.at_ms.saturating_sub(earlier.at_ms) as f64 / 1000.0
+    }
+}
+
+/// The readings of earlier scrapes, oldest first.
+#[derive(Debug, Default)]
+pub struct Recent {
+    earlier: VecDeque<Arc<Readings>>,
+}
+
+impl Recent {
+    /// Returns the readings with which `now` must be compared: the newest ones that are at least as
+    /// old as the window, or else those of the start, when every value was 0.
+    pub fn compare(&mut self, now: &Arc<Readings>) -> Arc<Readings> {
+        if self.earlier.is_empty() {
+            self.earlier.push_back(Arc::default());
+        }
+        let is_older = |readings: &Arc<Readings>, ms| readings.at_ms + ms <= now.at_ms;
+        while self.earlier.get(1).is_some_and(|next| is_older(next, WINDOW_MS)) {
+            self.earlier.pop_front();
+        }
+        let earlier = Arc::clone(&self.earlier[0]);
+        if self.earlier.back().is_none_or(|last| is_older(last, INTERVAL_MS)) {
+            self.earlier.push_back(Arc::clone(now));
+        }
+        earlier
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scrapes_are_compared_with_what_was_five_minutes_ago() {
+        let mut recent = Recent::default();
+        let mut scrape = |seconds: u64| {
+            let now = Arc::new(Readings { at_ms: seconds * 1000, ..Readings::default() });
+            recent.compare(&now).at_ms / 1000
+        };
+        assert_eq!(scrape(10), 0);
+        assert_eq!(scrape(25), 0);
+        for seconds in (40..1000).step_by(15) {
+            scrape(seconds);
+        }
+        // The scrapes at 70, 130, 190 seconds and so on were kept.
+        assert_eq!(scrape(1000), 670);
+        // After an hour without scrapes, only the last one is left.
+        assert_eq!(scrape(4600), 970);
+    }
+}

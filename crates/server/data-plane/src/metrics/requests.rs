@@ -1,0 +1,232 @@
+//! Counts the requests of each API by version, their errors, and how long each stage took.
+//!
+//! The stages are Kafka's, as far as they exist here. No request waits in a queue, because the
+//! connection's task serves it at once. LocalTimeMs is the handler's own time. RemoteTimeMs is its
+//! wait for other replicas or for data (Produce, Fetch). ResponseSendTimeMs is the time until the
+//! kernel has accepted the response. TotalTimeMs is the sum of these. ThrottleTimeMs is the time
+//! for which a quota then keeps the connection from being read. Source: `RequestMetrics`.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
+
+use ottla_wire::common::histogram::{Histogram, Observations};
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
+
+/// Greater than any version of any API.
+const VERSIONS: usize = 24;
+
+/// The counters of one API.
+#[derive(Debug, Default)]
+struct ApiMetrics {
+    requests: [AtomicU64; VERSIONS],
+    request_bytes: AtomicU64,
+    /// Counts error code NONE in responses. Every other code is in `errors`.
+    successes: AtomicU64,
+    errors: Mutex<BTreeMap<i16, u64>>,
+    total: Histogram,
+    local: Histogram,
+    remote: Histogram,
+    send: Histogram,
+    throttle: Histogram,
+    /// The number of requests that are waiting for other replicas or for data.
+    waiting: AtomicI64,
+}
+
+/// The counters of all APIs, by their keys.
+#[derive(Debug)]
+pub struct RequestMetrics {
+    by_key: Box<[ApiMetrics]>,
+    /// The fetches of followers. Those in `by_key` are the consumers'.
+    follower_fetches: ApiMetrics,
+}
+
+/// A request's API, and whether its connection fetches as a follower.
+type Kind = (Api, bool);
+
+/// The values of an API's counters at one moment.
+#[derive(Clone, Debug)]
+pub struct ApiReading {
+    /// Kafka's value of the label `request`.
+    pub name: &'static str,
+    /// The number of requests for each version that clients have used.
+    pub requests: Vec<(usize, u64)>,
+    pub request_bytes: u64,
+    /// The number of responses for each error, including NONE. It is empty for FetchConsumer and
+    /// FetchFollower, because the errors are only counted for Fetch as a whole.
+    pub errors: Vec<(&'static str, u64)>,
+    pub total: Observations,
+    pub local: Observations,
+    pub remote: Observations,
+    pub send: Observations,
+    pub throttle: Observations,
+}
+
+/// Counts a request as waiting until it is dropped.
+#[derive(Debug)]
+pub struct Waiting<'a>(&'a AtomicI64);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Default for RequestMetrics {
+    fn default() -> RequestMetrics {
+        let keys = Api::all().map(|key| usize::try_from(key.code()).unwrap_or(0) + 1).max().unwrap_or(0);
+        RequestMetrics { by_key: std::iter::repeat_with(ApiMetrics::default).take(keys).collect(), follower_fetches: ApiMetrics::default() }
+    }
+}
+
+impl RequestMetrics {
+    fn of(&self, key: Api) -> Option<&ApiMetrics> {
+        self.by_key.get(usize::try_from(key.code()).ok()?)
+    }
+
+    fn of_kind(&self, kind: Kind) -> Option<&ApiMetrics> {
+        if kind == (Api::Fetch, true) { Some(&self.follower_fetches) } else { self.of(kind.0) }
+    }
+
+    /// Counts a request of `bytes` that was handled in `elapsed`. `waited` is the part of that time
+    /// in which it waited for something else.
+    pub(crate) fn handled(&self, kind: Kind, version: i16, bytes: usize, elapsed: Duration, waited: Duration) {
+        let Some(api) = self.of_kind(kind) else { return };
+        if let Some(count) = usize::try_from(version).ok().and_then(|version| api.requests.get(version)) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+        api.request_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        api.local.observe(elapsed.saturating_sub(waited));
+        if !waited.is_zero() {
+            api.remote.observe(waited);
+        }
+    }
+
+    /// Counts a response that was sent in `send`, `total` after its request had arrived. `throttle`
+    /// is the time for which the connection is not read afterwards.
+    pub(crate) fn sent(&self, kind: Kind, send: Duration, total: Duration, throttle: Duration) {
+        let Some(api) = self.of_kind(kind) else { return };
+        api.send.observe(send);
+        api.total.observe(total);
+        if !throttle.is_zero() {
+            api.throttle.observe(throttle);
+        }
+    }
+
+    /// Counts a request as waiting until the returned value is dropped.
+    pub fn waits(&self, key: Api) -> Option<Waiting<'_>> {
+        let waiting = &self.of(key)?.waiting;
+        waiting.fetch_add(1, Ordering::Relaxed);
+        Some(Waiting(waiting))
+    }
+
+    /// Returns the number of requests of an API that are waiting.
+    pub fn waiting(&self, key: Api) -> i64 {
+        self.of(key).map_or(0, |api| api.waiting.load(Ordering::Relaxed))
+    }
+
+    /// Counts the error codes of a response, which `each` visits. Thousands of them may be NONE, so
+    /// these are added together.
+    pub(crate) fn answered(&self, key: Api, each: impl FnOnce(&mut dyn FnMut(i16))) {
+        let Some(api) = self.of(key) else { return };
+        let mut successes = 0;
+        each(&mut |error_code| {
+            if error_code == ErrorCode::None.code() {
+                successes += 1;
+            } else {
+                *api.errors.lock().entry(error_code).or_default() += 1;
+            }
+        });
+        api.successes.fetch_add(successes, Ordering::Relaxed);
+    }
+
+    /// Returns the counters of the APIs that clients have used, by key. Produce and Fetch are
+    /// always included, because every dashboard shows them. A Fetch counts twice: once under its own
+    /// name, and once under the kind of its sender.
+    pub fn read(&self) -> Vec<ApiReading> {
+        let mut readings = Vec::new();
+        for key in Api::all() {
+            let Some(api) = self.of(key) else { continue };
+            if key == Api::Fetch {
+                readings.push(ApiReading { errors: api.errors(), ..sum(key.name(), &[api, &self.follower_fetches]) });
+                readings.extend([sum("FetchConsumer", &[api]), sum("FetchFollower", &[&self.follower_fetches])]);
+            } else if key == Api::Produce || api.requests.iter().any(|count| count.load(Ordering::Relaxed) > 0) {
+                readings.push(ApiReading { errors: api.errors(), ..sum(key.name(), &[api]) });
+            }
+        }
+        readings
+    }
+}
+
+impl ApiMetrics {
+    fn errors(&self) -> Vec<(&'static str, u64)> {
+        let mut errors = vec![(ErrorCode::None.name(), self.successes.load(Ordering::Relaxed))];
+        let others = self.errors.lock();
+        let name = |code| LaterErrorCode::from_code(code).map_or(ErrorCode::from_code(code).name(), LaterErrorCode::name);
+        errors.extend(others.iter().map(|(&code, &count)| (name(code), count)));
+        errors
+    }
+}
+
+/// Returns the counters of `parts` added up, without the errors.
+fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiReading {
+    let durations = |of: fn(&ApiMetrics) -> &Histogram| {
+        let mut all = Observations::default();
+        parts.iter().for_each(|part| all.add(&of(part).read()));
+        all
+    };
+    let of_version = |version: usize| (version, parts.iter().map(|part| part.requests[version].load(Ordering::Relaxed)).sum::<u64>());
+    // Most requests neither wait nor are throttled, and those durations are then not recorded. They
+    // count as 0 here.
+    let (local, send) = (durations(|api| &api.local), durations(|api| &api.send));
+    ApiReading {
+        name,
+        requests: (0..VERSIONS).map(of_version).filter(|&(_, count)| count > 0).collect(),
+        request_bytes: parts.iter().map(|part| part.request_bytes.load(Ordering::Relaxed)).sum(),
+        errors: Vec::new(),
+        total: durations(|api| &api.total),
+        remote: durations(|api| &api.remote).with_zeros(local.count()),
+        throttle: durations(|api| &api.throttle).with_zeros(send.count()),
+        local,
+        send,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_api_that_nobody_asked_for_is_not_shown_unless_dashboards_do() {
+        let metrics = RequestMetrics::default();
+        metrics.handled((Api::Fetch, true), 18, 100, Duration::from_millis(510), Duration::from_millis(500));
+        metrics.answered(Api::Fetch, |visit| [ErrorCode::None, ErrorCode::OffsetOutOfRange].iter().for_each(|error| visit(error.code())));
+        metrics.sent((Api::Fetch, true), Duration::from_millis(1), Duration::from_millis(511), Duration::ZERO);
+        let read = metrics.read();
+        let counts: Vec<(&str, u64)> = read.iter().map(|api| (api.name, api.total.count())).collect();
+        assert_eq!(counts, [("Produce", 0), ("Fetch", 1), ("FetchConsumer", 0), ("FetchFollower", 1)]);
+        assert!(read[0].requests.is_empty());
+        let fetch = &read[1];
+        assert_eq!(fetch.requests, [(18, 1)]);
+        assert_eq!(fetch.errors, [("NONE", 1), ("OFFSET_OUT_OF_RANGE", 1)]);
+        assert_eq!((fetch.request_bytes, fetch.remote.count(), fetch.total.count()), (100, 1, 1));
+        assert!((fetch.local.sum_ms() - 10.0).abs() < 1e-6);
+    }
+
+    #[test]
+    fn a_request_waits_until_it_is_done_or_dropped() {
+        let metrics = RequestMetrics::default();
+        let waiting = metrics.waits(Api::Fetch);
+        assert_eq!((metrics.waiting(Api::Fetch), metrics.waiting(Api::Produce)), (1, 0));
+        drop(waiting);
+        assert_eq!(metrics.waiting(Api::Fetch), 0);
+    }
+
+    #[test]
+    fn every_version_of_every_api_has_its_count() {
+        let highest = Api::all().map(|key| usize::try_from(key.all_versions().max).unwrap_or(0)).max();
+        assert!(highest.is_some_and(|version| version < VERSIONS), "{highest:?}");
+    }
+}

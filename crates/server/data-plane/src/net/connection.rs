@@ -1,0 +1,189 @@
+//! Serves one client connection: reads a request, answers it, and reads the next one.
+//!
+//! Invariants: a connection has only one request in progress at a time, so that the responses have
+//! the order of the requests. Kafka does the same by muting the channel. The exception is a produce
+//! request that waits for a sync or the replicas; see [`pipeline`]. An error here ends this
+//! connection and affects no other.
+
+mod pipeline;
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_control_plane::authentication::Gate;
+use ottla_control_plane::config::BrokerConfig;
+use ottla_security::transport::Transport;
+use ottla_server_common::request_context::Peer;
+use ottla_server_common::tasks::is_stopping;
+use ottla_wire::protocol::api_key::Api;
+use tokio::net::TcpStream;
+use tracing::{debug, info, warn};
+
+use super::follower_connections::Handle;
+use super::handshake;
+use super::login::{Failure, Session};
+use super::socket::{ReadError, Socket, api_key};
+use crate::context::{Node, Role};
+use crate::dispatch::{self, DispatchError, Handled};
+use crate::reply::Reply;
+
+/// Removes what the rest of the broker remembers of a connection when it ends, even if its task is
+/// aborted or panics.
+struct Ended {
+    role: Role,
+    peer: Peer,
+}
+
+impl Drop for Ended {
+    fn drop(&mut self) {
+        match &self.role {
+            Role::Broker(broker) => {
+                if let Some(instance) = self.peer.connection.telemetry_instance() {
+                    broker.telemetry.forget(instance);
+                }
+                broker.shares.connection_closed(self.peer.address);
+            }
+            Role::Controller(node) => node.heartbeat_connections.closed(&self.peer.connection),
+        }
+        debug!(address = %self.peer.address, "connection closed");
+    }
+}
+
+/// Serves `stream` until the client or the node ends the connection, and then drops `held`.
+///
+/// The function is not `async`, because the future of an `async` function would store the arguments
+/// twice, and there may be ten thousand of these futures.
+pub fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send + 'static) -> impl Future<Output = ()> + Send {
+    let mut socket = Socket::new(Transport::Plain(stream), role.node());
+    let mut shutdown = role.shutdown_signal();
+    let ended = Ended { role, peer };
+    async move {
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(is_stopping) => {}
+            () = serve_requests(&ended.role, &mut socket, &ended.peer, None) => {}
+        }
+        drop(ended);
+        drop(held);
+    }
+}
+
+/// As [`serve`], for a client that must pass `gate` first.
+pub(crate) async fn serve_secured(role: Role, gate: Arc<Gate>, stream: TcpStream, mut peer: Peer, held: impl Send + 'static) {
+    let mut shutdown = role.shutdown_signal();
+    let serving = async move {
+        let may_be_follower =
+            |config: Arc<BrokerConfig>| config.log_dirs.len() > 1 && config.inter_broker_listener_name == *peer.listener_name;
+        let handle = if may_be_follower(role.node().config()) { Handle::spare(&stream) } else { Handle::None };
+        // The future is boxed, so that its memory is free again after the login.
+        match Box::pin(handshake::authenticate(&role, &gate, stream, &mut peer)).await {
+            Ok((mut socket, mut session)) => {
+                debug!(address = %peer.address, principal = ?peer.principal.name, "authenticated");
+                socket.handle = handle;
+                let ended = Ended { role, peer };
+                serve_requests(&ended.role, &mut socket, &ended.peer, session.as_deref_mut()).await;
+            }
+            Err(failure) => turn_away(role.node(), &peer, failure),
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = shutdown.wait_for(is_stopping) => {}
+        () = Box::pin(serving) => {}
+    }
+    drop(held);
+}
+
+async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut session: Option<&mut Session>) {
+    let (node, address) = (role.node(), &peer.address);
+    loop {
+        let mut frame = match socket.read_frame().await {
+            Ok(Some(frame)) => frame,
+            Ok(None) => return,
+            Err(ReadError::Idle(_)) => return debug!(%address, "closing an idle connection"),
+            Err(ReadError::Io(error)) => return debug!(%address, "reading a request failed: {error}"),
+            Err(error) => return complain(node, address, &error),
+        };
+        if let Some(session) = &mut session {
+            frame = match session.admit(role, socket, peer, frame).await {
+                Ok(Some(frame)) => frame,
+                Ok(None) => continue,
+                Err(failure) => return turn_away(node, peer, failure),
+            };
+        }
+        let arrived = Instant::now();
+        peer.connection.used(arrived);
+        let api_key = api_key(&frame);
+        let (socket, session) = (&mut *socket, session.as_deref_mut());
+        // The future is boxed because it is larger than the rest of a connection's state, and most of
+        // the time a connection only waits for a request.
+        let answered = Box::pin(async move {
+            let mut work = pin!(dispatch::handle(role, peer, frame));
+            let outcome = pipeline::run_until(work.as_mut(), peer).await;
+            match outcome {
+                Some(outcome) => respond(node, socket, peer, api_key, arrived, outcome).await,
+                None => Box::pin(pipeline::serve(role, socket, peer, session, (Box::pin(work), arrived))).await,
+            }
+        });
+        let Some(throttle_ms) = answered.await else { return };
+        if throttle_ms > 0 {
+            debug!(%address, throttle_ms, "over a quota: not reading");
+            tokio::time::sleep(Duration::from_millis(u64::from(throttle_ms))).await;
+        }
+    }
+}
+
+/// Sends the reply to a request. Returns the throttle time in milliseconds, or `None` if the
+/// connection must end.
+async fn respond(
+    node: &Node,
+    socket: &mut Socket,
+    peer: &Peer,
+    api_key: Option<Api>,
+    arrived: Instant,
+    outcome: Result<Handled, DispatchError>,
+) -> Option<u32> {
+    let address = &peer.address;
+    let Handled { reply, throttle_ms } = outcome.map_err(|error| complain(node, address, &error)).ok()?;
+    match reply {
+        Reply::Frame(frame) => {
+            socket.note_client(node, peer.connection.fetches_as_follower(), api_key);
+            let handled = Instant::now();
+            socket.write_frame(frame).await.map_err(|error| debug!(%address, "writing a response failed: {error}")).ok()?;
+            if let Some(api_key) = api_key {
+                let throttle = Duration::from_millis(u64::from(throttle_ms));
+                node.metrics.requests.sent(
+                    (api_key, peer.connection.fetches_as_follower()),
+                    handled.elapsed(),
+                    arrived.elapsed(),
+                    throttle,
+                );
+            }
+        }
+        Reply::Nothing => {}
+        Reply::Close(reason) => {
+            info!("closing the connection from {address}: {reason}");
+            return None;
+        }
+    }
+    Some(throttle_ms)
+}
+
+fn turn_away(node: &Node, peer: &Peer, failure: Failure) {
+    match failure {
+        Failure::Left => debug!(address = %peer.address, "the client has left without a login"),
+        Failure::Refused { reason, .. } => complain(node, &peer.address, &format_args!("listener {}: {reason}", peer.listener_name)),
+    }
+}
+
+/// Warns that a client sends invalid data. If this happens often, only some of the warnings reach
+/// the log.
+fn complain(node: &Node, address: &SocketAddr, error: &dyn std::fmt::Display) {
+    match node.complaints.admit(node.clock.monotonic_ms()) {
+        Some(0) => warn!("closing the connection from {address}: {error}"),
+        Some(silenced) => warn!("closing the connection from {address}: {error} ({silenced} more were closed since the last warnings)"),
+        None => debug!("closing the connection from {address}: {error}"),
+    }
+}

@@ -1,0 +1,91 @@
+//! Appends the next produce requests of a connection while an earlier one waits, so that one
+//! producer's requests share their syncs and the fetches of the followers.
+//!
+//! Invariant: a request begins only when all earlier ones have appended their records, and the
+//! responses leave in the order of the requests. So neither the log nor the client sees another order
+//! than if the requests were served one at a time.
+//! Invariant: any other request waits until all responses are sent.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Instant;
+
+use ottla_server_common::request_context::Peer;
+use ottla_wire::protocol::api_key::Api;
+
+use super::{respond, turn_away};
+use crate::context::Role;
+use crate::dispatch::{self, DispatchError, Handled};
+use crate::net::login::Session;
+use crate::net::socket::Socket;
+
+/// The most requests of a connection that wait at the same time. Kafka's producers send five.
+const MAX_WAITING: usize = 8;
+
+type Outcome = Result<Handled, DispatchError>;
+/// A request in progress.
+pub(super) type Work<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
+
+/// Runs a request until it has its outcome. Returns `None` earlier if it is a produce request that
+/// has appended its records and waits.
+pub(super) fn run_until<F: Future<Output = Outcome> + ?Sized>(mut work: Pin<&mut F>, peer: &Peer) -> impl Future<Output = Option<Outcome>> {
+    peer.connection.set_produce_waits(false);
+    poll_fn(move |context| match work.as_mut().poll(context) {
+        Poll::Ready(outcome) => Poll::Ready(Some(outcome)),
+        Poll::Pending if peer.connection.produce_waits() => Poll::Ready(None),
+        Poll::Pending => Poll::Pending,
+    })
+}
+
+/// Answers `first`, which waits, and the produce requests that arrive before all are answered.
+/// Returns the throttle time in milliseconds, or `None` if the connection must end.
+pub(super) async fn serve<'a>(
+    role: &'a Role,
+    socket: &mut Socket,
+    peer: &'a Peer,
+    mut session: Option<&mut Session>,
+    first: (Work<'a>, Instant),
+) -> Option<u32> {
+    let mut waiting = VecDeque::from([first]);
+    let (mut reads_ahead, mut is_admitted, mut throttle_ms) = (true, true, 0);
+    loop {
+        let has_room = waiting.len() < MAX_WAITING;
+        let Some((oldest, arrived)) = waiting.front_mut() else { return is_admitted.then_some(throttle_ms) };
+        let frame = tokio::select! {
+            biased;
+            outcome = oldest => {
+                throttle_ms = throttle_ms.max(respond(role.node(), socket, peer, Some(Api::Produce), *arrived, outcome).await?);
+                waiting.pop_front();
+                continue;
+            }
+            frame = socket.read_frame_of(Api::Produce), if reads_ahead && has_room && throttle_ms == 0 => frame,
+        };
+        let Some(mut frame) = frame else {
+            reads_ahead = false;
+            continue;
+        };
+        if let Some(session) = &mut session {
+            let admitted = session.admit(role, socket, peer, frame).await;
+            let Ok(Some(admitted)) = admitted.map_err(|failure| turn_away(role.node(), peer, failure)) else {
+                // The earlier requests are appended. Without their responses the client would repeat them.
+                (reads_ahead, is_admitted) = (false, false);
+                continue;
+            };
+            frame = admitted;
+        }
+        let arrived = Instant::now();
+        peer.connection.used(arrived);
+        let mut work: Work<'a> = Box::pin(dispatch::handle(role, peer, frame));
+        // No response is written meanwhile. A client that does not read could otherwise stall a
+        // request that holds its turn in the append queue.
+        let outcome = run_until(work.as_mut(), peer).await;
+        if let Some(outcome) = outcome {
+            // The next requests must not be appended if this one ends the connection.
+            reads_ahead = outcome.as_ref().is_ok_and(Handled::lets_next_begin);
+            work = Box::pin(std::future::ready(outcome));
+        }
+        waiting.push_back((work, arrived));
+    }
+}

@@ -1,0 +1,50 @@
+//! Ends the connections of followers from outside their tasks, when a disk stalls.
+//!
+//! A follower asks for the partitions of all disks in one request. If that is stuck in one of them, the
+//! follower would copy nothing for `replica.socket.timeout.ms`, and leave the ISRs on the sound disks
+//! too. Over a new connection it gets errors for the stalled disk, and records from the others.
+
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::{Arc, Weak};
+
+use ottla_log::storage::fs::is_reserved;
+use ottla_wire::internal::sync::Mutex;
+
+/// The connections over which followers fetch from a broker with several log directories.
+#[derive(Default)]
+pub struct FollowerConnections(Mutex<Vec<Weak<OwnedFd>>>);
+
+/// A second descriptor of a connection's socket, through which another thread can end it.
+#[derive(Debug, Default)]
+pub(super) enum Handle {
+    #[default]
+    None,
+    /// Taken before TLS hides the socket, and kept until a request shows who the client is.
+    Spare(OwnedFd),
+    /// The client is a follower. It is listed until this is dropped.
+    Listed { _socket: Option<Arc<OwnedFd>> },
+}
+
+impl Handle {
+    pub(super) fn spare(socket: impl AsFd) -> Handle {
+        socket.as_fd().try_clone_to_owned().ok().filter(|copy| !is_reserved(copy)).map_or(Handle::None, Handle::Spare)
+    }
+}
+
+impl FollowerConnections {
+    pub(super) fn list(&self, handle: Handle) -> Handle {
+        let Handle::Spare(socket) = handle else { return Handle::Listed { _socket: None } };
+        let (socket, mut sockets) = (Arc::new(socket), self.0.lock());
+        sockets.retain(|known| known.strong_count() > 0);
+        sockets.push(Arc::downgrade(&socket));
+        Handle::Listed { _socket: Some(socket) }
+    }
+
+    pub fn close_all(&self) {
+        let sockets = std::mem::take(&mut *self.0.lock());
+        for socket in sockets.iter().filter_map(Weak::upgrade) {
+            // This fails only if the connection has ended already.
+            let _ = rustix::net::shutdown(&*socket, rustix::net::Shutdown::Both);
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Leads a new connection through the gate of its listener: first the TLS handshake, then the
+//! login. Sources: `KafkaChannel.prepare`, `Selector.maybeDelayCloseOnAuthenticationFailure`.
+//!
+//! Invariant: all of this runs in the connection's own task and each step has a time limit, so a
+//! slow or silent client delays nobody else.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use ottla_control_plane::authentication::{Gate, Outcome};
+use ottla_security::transport::{self, TlsStream, Transport};
+use ottla_server_common::request_context::Peer;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::login::{Failure, Login, Session};
+use super::socket::Socket;
+use crate::context::Role;
+
+/// The first byte of a TLS handshake.
+const HANDSHAKE_RECORD: u8 = 0x16;
+
+/// Sets the principal of `peer`. Returns the socket, and the session if it has an end.
+pub(super) async fn authenticate(
+    role: &Role,
+    gate: &Arc<Gate>,
+    stream: TcpStream,
+    peer: &mut Peer,
+) -> Result<(Socket, Option<Box<Session>>), Failure> {
+    let deadline = Instant::now() + gate.time_limit;
+    let transport = encrypt(gate, stream, peer, deadline).await.inspect_err(|failure| failure.count(gate, Outcome::Refused, ""))?;
+    let mut socket = Socket::new(transport, role.node());
+    if gate.sasl.is_none() {
+        gate.count(Outcome::Authenticated, "");
+        return Ok((socket, None));
+    }
+    let (login, session) = Login::new(role, gate, &mut socket, peer).first(gate.tls.is_none().then_some(deadline)).await?;
+    (peer.principal, peer.token_authenticated) = (Arc::new(login.principal), login.token_authenticated);
+    Ok((socket, session.map(Box::new)))
+}
+
+async fn encrypt(gate: &Gate, stream: TcpStream, peer: &mut Peer, deadline: Instant) -> Result<Transport, Failure> {
+    let Some(tls) = &gate.tls else { return Ok(Transport::Plain(stream)) };
+    let mut first = [0];
+    // A health check connects and says nothing, which is not worth a warning.
+    let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return Err(Failure::Left) };
+    let time_left = deadline.saturating_duration_since(Instant::now());
+    gate.wait_for_turn().await;
+    let accepted = timeout(gate.step_limit, Box::pin(TlsStream::accept_within(stream, tls, time_left))).await;
+    let late = |limit| Failure::refused(format!("the client has not finished its TLS handshake within {limit:?}"));
+    let stream = match accepted.map_err(|_| late(gate.step_limit))? {
+        Ok(stream) => stream,
+        Err((error, _)) if error.kind() == ErrorKind::TimedOut => return Err(late(gate.time_limit)),
+        Err((error, _still_open)) => {
+            let reason = match transport::tls_error(&error) {
+                _ if first != [HANDSHAKE_RECORD] => {
+                    format!("this port speaks TLS, but the client does not (is security.protocol={} set in the client?)", gate.protocol)
+                }
+                Some(error) => format!("the TLS handshake failed: {}", tls.explain(error)),
+                None => "the client left during the TLS handshake (does it trust the certificate?)".to_owned(),
+            };
+            sleep(gate.failure_delay).await;
+            return Err(Failure::refused(reason));
+        }
+    };
+    if gate.sasl.is_none() {
+        peer.principal = Arc::new(stream.principal(tls).map_err(Failure::refused)?);
+    }
+    Ok(Transport::Tls(stream))
+}

@@ -1,0 +1,220 @@
+//! Accepts connections.
+//!
+//! Invariants: there are never more connections than `max.connections`; the next one waits in the
+//! kernel's queue. One address never has more than `max.connections.per.ip`; its next connection is
+//! closed. The rate of new connections is limited too, see [`crate::quota`]. A panic in a
+//! connection's task ends only that connection.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, MutexGuard, Weak};
+use std::time::Duration;
+
+use ottla_control_plane::authentication::Gate;
+use ottla_control_plane::config::{BrokerConfig, DynamicConfig, SecurityProtocol};
+use ottla_log::internal::Task;
+use ottla_server_common::request_context::{Peer, Principal};
+use ottla_server_common::tasks::{boxed, is_stopping};
+use ottla_wire::internal::sync::Mutex;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tracing::{debug, error, info, warn};
+
+use super::connection;
+use super::open_connections::OpenConnections;
+use crate::context::{Node, Role};
+use crate::quota::Quotas;
+use crate::quota::connections::{Admission, ConnectionLimits, Connections};
+
+/// How long to wait after the kernel has refused a connection, most often because file descriptors
+/// have run out.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// How often a listener that has reached its limit checks the limit again if no connection ends,
+/// because the configs may have changed.
+const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Counts the connections of all listeners and applies the limits.
+pub struct Admissions {
+    quotas: Arc<Quotas>,
+    configs: Arc<DynamicConfig>,
+    /// The configs from which the limits were taken.
+    known: Mutex<Weak<BrokerConfig>>,
+    left: Notify,
+    open: OpenConnections,
+}
+
+impl Admissions {
+    pub fn new(quotas: Arc<Quotas>, configs: Arc<DynamicConfig>) -> Arc<Admissions> {
+        Arc::new(Admissions { quotas, configs, known: Mutex::default(), left: Notify::new(), open: OpenConnections::default() })
+    }
+
+    fn connections(&self) -> MutexGuard<'_, Connections> {
+        let current = self.configs.current();
+        let mut known = self.known.lock();
+        let mut connections = self.quotas.connections.lock();
+        if known.as_ptr() != Arc::as_ptr(&current) {
+            connections.update_limits(ConnectionLimits::of(&current));
+            *known = Arc::downgrade(&current);
+        }
+        connections
+    }
+
+    /// Waits until `listener` may have one more connection.
+    async fn room(&self, listener: &str) {
+        loop {
+            let left = self.left.notified();
+            if self.connections().has_room(listener) {
+                return;
+            }
+            let _ = tokio::time::timeout(ROOM_INTERVAL, left).await;
+        }
+    }
+}
+
+/// Closes the connections that exceed `max.connections`, which may have been lowered, until the
+/// node shuts down.
+pub async fn close_excess(node: Arc<Node>, admissions: Arc<Admissions>) {
+    let mut shutdown = node.quorum_ended.subscribe();
+    while tokio::time::timeout(ROOM_INTERVAL, stopped(&mut shutdown)).await.is_err() {
+        let (excess, protected) = admissions.connections().excess();
+        if excess > 0 {
+            admissions.open.close_least_recently_used(excess, |listener| protected.as_deref() != Some(listener));
+        }
+    }
+}
+
+/// Counts one connection towards the limits until it is dropped.
+struct Place {
+    admissions: Arc<Admissions>,
+    listener: Arc<str>,
+    ip: IpAddr,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.admissions.connections().left(&self.listener, self.ip);
+        self.admissions.left.notify_waiters();
+    }
+}
+
+/// Accepts the connections of one listener and serves them with `role`, until the node shuts down.
+/// The task ends when the last connection has closed.
+// An `async fn` would compile the connections in the caller's crate, which is optimized for size.
+pub fn accept(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<Gate>>, admissions: Arc<Admissions>) -> Task<()> {
+    boxed(accept_loop(role, listener, name, gate, admissions))
+}
+
+async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<Gate>>, admissions: Arc<Admissions>) {
+    let (kind, node) = (role.listener_kind(), role.node());
+    let principal = Arc::new(Principal::anonymous());
+    let stranger = |address| Peer {
+        address,
+        listener_name: Arc::clone(&name),
+        listener_kind: kind,
+        served_apis: &(node.apis_on)(kind).versions,
+        principal: Arc::clone(&principal),
+        security_protocol: gate.as_ref().map_or(SecurityProtocol::Plaintext, |gate| gate.protocol),
+        token_authenticated: false,
+        connection: Arc::default(),
+    };
+    let listener_metrics = node.metrics.listener(&name);
+    let mut shutdown = role.shutdown_signal();
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            biased;
+            () = stopped(&mut shutdown) => break,
+            Some(ended) = connections.join_next() => {
+                if let Err(failure) = ended
+                    && !failure.is_cancelled()
+                {
+                    error!("a connection's task failed: {failure}");
+                }
+            }
+            accepted = next(&listener, &name, &admissions) => {
+                let Some((stream, address)) = accepted else { continue };
+                let mut stop = role.shutdown_signal();
+                let admission = tokio::select! {
+                    biased;
+                    () = stopped(&mut stop) => break,
+                    admission = admit(&admissions, &name, address.ip()) => admission,
+                };
+                match admission {
+                    Ok(place) => {
+                        let (peer, held) = (stranger(address), (place, listener_metrics.opened()));
+                        let facts = Arc::clone(&peer.connection);
+                        let task = match gate.clone() {
+                            None => connections.spawn(boxed(connection::serve(role.clone(), stream, peer, held))),
+                            Some(gate) => connections.spawn(boxed(connection::serve_secured(role.clone(), gate, stream, peer, held))),
+                        };
+                        admissions.open.add(&name, &facts, task);
+                    }
+                    Err(Admission::Throttled { ms }) => {
+                        debug!("closing the connection from {address} in {ms} ms: too many new ones from this address");
+                        connections.spawn(async move {
+                            let _ = tokio::time::timeout(Duration::from_millis(u64::from(ms)), stopped(&mut stop)).await;
+                            drop(stream);
+                        });
+                    }
+                    Err(Admission::TooMany { limit }) => {
+                        info!("closing the connection from {address}: its address has {limit} connections already (max.connections.per.ip)");
+                    }
+                    Err(Admission::Admitted | Admission::Full) => {}
+                }
+            }
+        }
+    }
+    drop(listener);
+    while connections.join_next().await.is_some() {}
+}
+
+pub async fn stopped(shutdown: &mut watch::Receiver<bool>) {
+    // An error means that the node no longer exists.
+    let _ = shutdown.wait_for(is_stopping).await;
+}
+
+/// Waits until the limits allow one more connection, and returns the next one. Returns `None` after
+/// an error and a pause.
+async fn next(listener: &TcpListener, name: &str, admissions: &Admissions) -> Option<(TcpStream, SocketAddr)> {
+    admissions.room(name).await;
+    match listener.accept().await {
+        Ok((stream, address)) if ottla_log::storage::fs::is_reserved(&stream) => {
+            // A log that cannot open a file takes its directory offline.
+            warn!("closing the connection from {address}: the last file descriptors are kept for the logs; raise the limit (ulimit -n)");
+            if !ottla_log::storage::fs::close_idle_files() {
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
+            }
+            None
+        }
+        Ok((stream, address)) => {
+            // Without this, the kernel may hold a response back until the client acknowledges the
+            // previous one.
+            let _ = stream.set_nodelay(true);
+            Some((stream, address))
+        }
+        Err(error) => {
+            warn!("accepting a connection failed: {error}");
+            tokio::time::sleep(ACCEPT_BACKOFF).await;
+            None
+        }
+    }
+}
+
+/// Counts a new connection, after the pause that the limit for the rate of connections may require.
+/// Returns the reason if the connection is refused.
+async fn admit(admissions: &Arc<Admissions>, name: &Arc<str>, ip: IpAddr) -> Result<Place, Admission> {
+    let pause_ms = admissions.connections().arrived(name, admissions.quotas.now_ms());
+    if pause_ms > 0 {
+        tokio::time::sleep(Duration::from_millis(u64::from(pause_ms))).await;
+    }
+    loop {
+        let admission = admissions.connections().admit(name, ip, admissions.quotas.now_ms());
+        match admission {
+            Admission::Admitted => return Ok(Place { admissions: Arc::clone(admissions), listener: Arc::clone(name), ip }),
+            // Another listener has taken the last place.
+            Admission::Full => admissions.room(name).await,
+            refusal => return Err(refusal),
+        }
+    }
+}

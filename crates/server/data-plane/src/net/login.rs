@@ -1,0 +1,306 @@
+//! The SASL login of a connection, and its renewal before the session ends. Sources:
+//! `SaslServerAuthenticator`, `KafkaChannel.maybeBeginServerReauthentication`; KIP-152, KIP-368.
+//!
+//! Invariants: during a login, no request but ApiVersions reaches a handler. The principal of a
+//! connection never changes. A refused client learns no more than from Kafka; the log has the reason.
+//!
+//! Differs: a client may repeat ApiVersions a few times. Another request in the middle of a login
+//! closes the connection without the response ILLEGAL_SASL_STATE.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_control_plane::authentication::{Gate, Outcome};
+use ottla_security::sasl::{self, Refusal, ServerExchange, Step};
+use ottla_server_common::request_context::Peer;
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::codec::{Chunk, Reader, Request};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::{self, Frame};
+use ottla_wire::protocol::messages::{
+    RequestHeader, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::socket::{ReadError, Socket, api_key};
+use crate::context::Role;
+use crate::dispatch;
+use crate::reply::Reply;
+
+/// A client that looks for a common version may ask several times.
+const MAX_API_VERSIONS: usize = 8;
+/// A connection may not log in again more often than this.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest name of a mechanism (RFC 4422).
+const MECHANISM_CHARS: usize = 20;
+
+/// Why a connection does not get through its gate.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// The client has gone by itself.
+    Left,
+    /// The log gets the reason, and the client the response.
+    Refused { reason: String, response: Option<Frame> },
+}
+
+impl Failure {
+    pub(super) fn refused(reason: impl Display) -> Failure {
+        Failure::Refused { reason: reason.to_string(), response: None }
+    }
+
+    pub(super) fn count(&self, gate: &Gate, outcome: Outcome, mechanism: &'static str) {
+        if matches!(self, Failure::Refused { .. }) {
+            gate.count(outcome, mechanism);
+        }
+    }
+}
+
+/// A login that ends.
+pub(super) struct Session {
+    gate: Arc<Gate>,
+    mechanism: &'static str,
+    /// `None` after a renewal that never ends.
+    ends_at: Option<Instant>,
+    renewed_at: Option<Instant>,
+}
+
+impl Session {
+    /// Returns the request if a handler is to answer it, or `None` if it has begun a renewal.
+    pub(super) async fn admit(&mut self, role: &Role, socket: &mut Socket, peer: &Peer, request: Bytes) -> Result<Option<Bytes>, Failure> {
+        let Some(ends_at) = self.ends_at else { return Ok(Some(request)) };
+        let now = Instant::now();
+        if api_key(&request) == Some(Api::SaslHandshake) && self.renewed_at.is_none_or(|last| now - last >= RENEWAL_INTERVAL) {
+            self.renewed_at = Some(now);
+            self.ends_at = Box::pin(Login::new(role, &self.gate, socket, peer).renew(self.mechanism, request)).await?;
+            return Ok(None);
+        }
+        if now > ends_at {
+            self.gate.count(Outcome::Expired, self.mechanism);
+            return Err(Failure::refused(format!("the session of {:?} has ended, and it has not logged in again", peer.principal.name)));
+        }
+        Ok(Some(request))
+    }
+}
+
+/// One login in progress.
+pub(super) struct Login<'a> {
+    role: &'a Role,
+    gate: &'a Arc<Gate>,
+    socket: &'a mut Socket,
+    peer: &'a Peer,
+    /// Empty until the client has chosen one.
+    mechanism: &'static str,
+    /// The mechanism of the session that this login renews.
+    renews: Option<&'static str>,
+}
+
+/// Who has logged in, and when the session ends.
+type LoggedIn = (sasl::Login, Option<Instant>);
+
+impl<'a> Login<'a> {
+    pub(super) fn new(role: &'a Role, gate: &'a Arc<Gate>, socket: &'a mut Socket, peer: &'a Peer) -> Login<'a> {
+        Login { role, gate, socket, peer, mechanism: "", renews: None }
+    }
+
+    /// Serves a new connection until it has logged in. `deadline` is for the first request. Only
+    /// `connections.max.idle.ms` limits the others, because a consumer may send one in each poll.
+    pub(super) async fn first(mut self, deadline: Option<Instant>) -> Result<(sasl::Login, Option<Session>), Failure> {
+        let gate = self.gate;
+        let request = match deadline {
+            Some(deadline) => timeout_at(deadline, self.read()).await.unwrap_or(Err(Failure::Left)),
+            None => self.read().await,
+        };
+        let login = async {
+            let handshake = self.answer_api_versions(request?).await?;
+            self.run(handshake).await
+        };
+        let result = login.await;
+        let (login, ends_at) = self.conclude(result, Outcome::Authenticated, Outcome::Refused).await?;
+        Ok((login, ends_at.map(|_| Session { gate: Arc::clone(gate), mechanism: self.mechanism, ends_at, renewed_at: None })))
+    }
+
+    async fn renew(mut self, mechanism: &'static str, handshake: Bytes) -> Result<Option<Instant>, Failure> {
+        self.renews = Some(mechanism);
+        let result = self.run(handshake).await;
+        Ok(self.conclude(result, Outcome::Reauthenticated, Outcome::RefusedAgain).await?.1)
+    }
+
+    /// Counts the result. A refusal is delayed, which slows down the guessing of passwords.
+    async fn conclude(&mut self, mut result: Result<LoggedIn, Failure>, accepted: Outcome, refused: Outcome) -> Result<LoggedIn, Failure> {
+        match &mut result {
+            Ok(_) => self.gate.count(accepted, self.mechanism),
+            Err(Failure::Left) => {}
+            Err(Failure::Refused { response, .. }) => {
+                self.gate.count(refused, self.mechanism);
+                sleep(self.gate.failure_delay).await;
+                if let Some(response) = response.take() {
+                    let _ = self.write(response).await;
+                }
+            }
+        }
+        result
+    }
+
+    /// Returns the first request of another API.
+    async fn answer_api_versions(&mut self, mut request: Bytes) -> Result<Bytes, Failure> {
+        for _ in 0..MAX_API_VERSIONS {
+            if api_key(&request) != Some(Api::ApiVersions) {
+                break;
+            }
+            if let Reply::Frame(response) = dispatch::handle(self.role, self.peer, request).await.map_err(Failure::refused)?.reply {
+                self.write(response).await?;
+            }
+            request = self.read().await?;
+        }
+        Ok(request)
+    }
+
+    async fn run(&mut self, handshake: Bytes) -> Result<LoggedIn, Failure> {
+        let (header, request) = self.decode::<SaslHandshakeRequest>(handshake)?;
+        let mut exchange = self.choose_mechanism(&header, &request.mechanism).await?;
+        let is_bare = header.request_api_version == 0;
+        let node = self.role.node();
+        loop {
+            let (framing, message) = match (self.read_message(is_bare).await, exchange.pending_refusal()) {
+                (Err(_), Some(refusal)) => return Err(self.refuse(&Framing::Bare, refusal.clone())),
+                (read, _) => read?,
+            };
+            let now_ms = node.clock.now_ms();
+            let step = exchange.step(&message, &node.authentication.users(node.image()), now_ms);
+            match self.unless_changed(step) {
+                Step::Challenge(challenge) => self.write(framing.reply(challenge, 0)?).await?,
+                Step::Refused(refusal) => return Err(self.refuse(&framing, refusal)),
+                Step::Done { reply, login } => {
+                    let lifetime_ms =
+                        self.gate.session_lifetime_ms(self.mechanism, login.expires_at_ms.map(|at| at.saturating_sub(now_ms)));
+                    let ends_at = lifetime_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms.unsigned_abs())));
+                    // GSSAPI ends with a message of the client, who would take more for a response.
+                    if !(is_bare && self.mechanism == "GSSAPI") {
+                        self.write(framing.reply(reply, lifetime_ms.unwrap_or(0))?).await?;
+                    }
+                    return Ok((login, ends_at));
+                }
+            }
+        }
+    }
+
+    /// Answers SaslHandshake.
+    async fn choose_mechanism(&mut self, header: &RequestHeader, wanted: &str) -> Result<ServerExchange, Failure> {
+        let offered = self.gate.mechanisms();
+        let response = |code: ErrorCode| {
+            let mechanisms = offered.iter().map(ToString::to_string).collect();
+            encode::<SaslHandshakeRequest>(header, &SaslHandshakeResponse { error_code: code.code(), mechanisms, ..Default::default() })
+        };
+        let chosen = offered.iter().find(|name| **name == wanted).and_then(|name| Some((name, self.gate.sasl.as_ref()?.begin(name)?)));
+        let Some((mechanism, exchange)) = chosen else {
+            let wanted: String = wanted.chars().take(MECHANISM_CHARS).collect();
+            let reason = format!("the client wants the mechanism {wanted:?}, but the listener offers {}", offered.join(", "));
+            return Err(Failure::Refused { reason, response: response(ErrorCode::UnsupportedSaslMechanism).ok() });
+        };
+        self.mechanism = mechanism;
+        self.write(response(ErrorCode::None)?).await?;
+        match self.renews {
+            Some(old) if old != wanted => Err(Failure::refused(format!("the client wants to renew a login by {old} with {wanted}"))),
+            _ => Ok(exchange),
+        }
+    }
+
+    /// Refuses a renewal that ends with another identity. A token of the same user is another
+    /// identity, because it may not create further tokens.
+    fn unless_changed(&self, step: Step) -> Step {
+        let Step::Done { login, .. } = &step else { return step };
+        let (old, new) = (&*self.peer.principal, &login.principal);
+        if self.renews.is_none() || (old, self.peer.token_authenticated) == (new, login.token_authenticated) {
+            return step;
+        }
+        let [from, to] = [old, new].map(|principal| format!("{}.{}", principal.principal_type, principal.name));
+        Step::Refused(Refusal {
+            told: format!("Cannot change principals during re-authentication from {from}: {to}"),
+            reason: format!("{:?} wants to continue the session of {:?}", new.name, old.name),
+        })
+    }
+
+    fn refuse(&self, framing: &Framing, Refusal { mut told, reason }: Refusal) -> Failure {
+        if self.renews.is_some() {
+            told = told.replace("during authentication", "during re-authentication");
+        }
+        let response = if told.is_empty() { None } else { framing.refusal(told) };
+        Failure::Refused { reason: format!("the login by {} failed: {reason}", self.mechanism), response }
+    }
+
+    /// Returns the next message of the mechanism.
+    async fn read_message(&mut self, is_bare: bool) -> Result<(Framing, Bytes), Failure> {
+        let frame = self.read().await?;
+        if is_bare {
+            return Ok((Framing::Bare, frame));
+        }
+        let (header, request) = self.decode::<SaslAuthenticateRequest>(frame)?;
+        Ok((Framing::Request(header), request.auth_bytes))
+    }
+
+    /// Decodes the request that must come next. The body of any other is not looked at.
+    fn decode<R: Request>(&self, frame: Bytes) -> Result<(RequestHeader, R), Failure> {
+        let key = api_key(&frame);
+        if key != Some(R::API) {
+            let (name, protocol) = (key.map_or("an unknown request", Api::name), self.gate.protocol);
+            return Err(Failure::refused(format!("{name} came before the login (is security.protocol={protocol} set in the client?)")));
+        }
+        let malformed = |error| Failure::refused(format!("malformed {} request: {error}", R::API.name()));
+        let mut reader = Reader::new(frame);
+        let header = frame::decode_request_header(&mut reader).map_err(malformed)?;
+        let request = R::decode(&mut reader, header.request_api_version).map_err(malformed)?;
+        Ok((header, request))
+    }
+
+    async fn read(&mut self) -> Result<Bytes, Failure> {
+        match self.socket.read_login_frame(self.gate.max_login_bytes).await {
+            Ok(Some(frame)) => Ok(frame),
+            Ok(None) | Err(ReadError::Io(_) | ReadError::Idle(_)) => Err(Failure::Left),
+            Err(ReadError::TooLarge { size, limit }) => {
+                Err(Failure::refused(format!("a request of {size} bytes is larger than sasl.server.max.receive.size={limit}")))
+            }
+            Err(error) => Err(Failure::refused(error)),
+        }
+    }
+
+    async fn write(&mut self, response: Frame) -> Result<(), Failure> {
+        self.socket.write_frame(response).await.map_err(|_| Failure::Left)
+    }
+}
+
+/// How a message of the mechanism came, and how its reply goes back.
+enum Framing {
+    /// With only its length in front, after version 0 of SaslHandshake.
+    Bare,
+    /// In SaslAuthenticate.
+    Request(RequestHeader),
+}
+
+impl Framing {
+    fn reply(&self, reply: Vec<u8>, session_lifetime_ms: i64) -> Result<Frame, Failure> {
+        match self {
+            Framing::Bare => {
+                let length = i32::try_from(reply.len()).map_err(Failure::refused)?;
+                Ok(Frame { chunks: vec![Chunk::Bytes([&length.to_be_bytes()[..], &reply].concat().into())] })
+            }
+            Framing::Request(header) => {
+                let response = SaslAuthenticateResponse { auth_bytes: reply.into(), session_lifetime_ms, ..Default::default() };
+                encode::<SaslAuthenticateRequest>(header, &response)
+            }
+        }
+    }
+
+    /// A bare message has no way to report an error.
+    fn refusal(&self, text: String) -> Option<Frame> {
+        let Framing::Request(header) = self else { return None };
+        let error_code = ErrorCode::SaslAuthenticationFailed.code();
+        encode::<SaslAuthenticateRequest>(header, &SaslAuthenticateResponse { error_code, error_message: Some(text), ..Default::default() })
+            .ok()
+    }
+}
+
+fn encode<R: Request>(header: &RequestHeader, response: &R::Response) -> Result<Frame, Failure> {
+    frame::encode_response(header.correlation_id, R::KEY, response, header.request_api_version).map_err(Failure::refused)
+}

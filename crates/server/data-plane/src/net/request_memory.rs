@@ -1,0 +1,104 @@
+//! Limits the memory that all large requests use together: `queued.max.request.bytes`. Source:
+//! `SimpleMemoryPool`, as `SocketServer` uses it.
+//!
+//! When a connection knows the length of its request, it reserves memory for it, and then reads the
+//! rest. Connections get memory in the order in which they asked, so that small requests cannot
+//! delay a large one for ever. A request reserves all its memory at once, so requests cannot block
+//! each other.
+//!
+//! Differs: the first few KiB of a request, which a connection reads at once, are not counted. So
+//! an operator's small requests get through while large ones wait, and they cost nothing extra.
+//! Kafka lets the last request exceed the limit; here the limit is exact.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_control_plane::config::BrokerConfig;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Memory is counted in pieces of this many bytes.
+const PIECE_BYTES: usize = 1024;
+
+/// The memory for large requests.
+#[derive(Clone, Debug)]
+pub struct RequestMemory {
+    free: Arc<Semaphore>,
+    pieces: u32,
+}
+
+/// The memory of one request. It is free again when this value is dropped.
+#[derive(Debug)]
+pub(crate) struct Reserved {
+    _permit: OwnedSemaphorePermit,
+}
+
+/// A request with the memory that was reserved for it.
+struct Counted {
+    frame: Bytes,
+    _reserved: Reserved,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.frame
+    }
+}
+
+impl RequestMemory {
+    /// Returns `None` if the config sets no limit.
+    pub fn of(config: &BrokerConfig) -> Option<RequestMemory> {
+        let limit = usize::try_from(config.long("queued.max.request.bytes")).ok().filter(|&bytes| bytes > 0)?;
+        Some(RequestMemory::new(limit))
+    }
+
+    fn new(limit_bytes: usize) -> RequestMemory {
+        let pieces = u32::try_from(limit_bytes.div_ceil(PIECE_BYTES)).unwrap_or(u32::MAX);
+        RequestMemory { free: Arc::new(Semaphore::new(pieces as usize)), pieces }
+    }
+
+    /// Waits until there is memory for a request of this many bytes. A request that is larger than
+    /// the limit reserves all the memory.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Option<Reserved> {
+        let pieces = u32::try_from(bytes.div_ceil(PIECE_BYTES)).unwrap_or(u32::MAX).min(self.pieces);
+        // This fails only if the semaphore is closed, and it never is.
+        Arc::clone(&self.free).acquire_many_owned(pieces).await.ok().map(|permit| Reserved { _permit: permit })
+    }
+}
+
+impl Reserved {
+    /// Returns the same bytes. They keep the memory reserved as long as any part of them is in use.
+    pub(crate) fn with(self, frame: Bytes) -> Bytes {
+        Bytes::from_owner(Counted { frame, _reserved: self })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn free_bytes(memory: &RequestMemory) -> usize {
+        memory.free.available_permits() * PIECE_BYTES
+    }
+
+    #[tokio::test]
+    async fn memory_is_taken_until_the_last_part_of_a_request_is_dropped() {
+        let memory = RequestMemory::new(10 * PIECE_BYTES);
+        let reserved = memory.reserve(3 * PIECE_BYTES + 1).await.expect("memory");
+        let frame = reserved.with(Bytes::from(vec![7; 3 * PIECE_BYTES + 1]));
+        assert_eq!(free_bytes(&memory), 6 * PIECE_BYTES);
+        let records = frame.slice(100..200);
+        drop(frame);
+        assert_eq!((records[0], free_bytes(&memory)), (7, 6 * PIECE_BYTES));
+        drop(records);
+        assert_eq!(free_bytes(&memory), 10 * PIECE_BYTES);
+    }
+
+    #[tokio::test]
+    async fn a_request_beyond_the_limit_gets_everything_there_is() {
+        let memory = RequestMemory::new(4 * PIECE_BYTES);
+        let reserved = memory.reserve(usize::MAX).await.expect("memory");
+        assert_eq!(free_bytes(&memory), 0);
+        drop(reserved);
+        assert_eq!(free_bytes(&memory), 4 * PIECE_BYTES);
+    }
+}

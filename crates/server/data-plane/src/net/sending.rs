@@ -1,0 +1,252 @@
+//! Writes a response, whose records may be regions of files.
+//!
+//! Invariants:
+//! - Without TLS, the kernel sends a file region to the socket itself (`sendfile`), if the system
+//!   supports it.
+//! - With TLS, a response of any size passes through one small buffer.
+
+use std::io::{self, IoSlice};
+use std::os::unix::fs::FileExt;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use ottla_log::internal::Call;
+use ottla_security::transport::{BULK_BYTES, TlsStream};
+use ottla_wire::common::file_slice::FileSlice;
+use ottla_wire::protocol::codec::Chunk;
+use ottla_wire::protocol::frame::Frame;
+use tokio::io::{AsyncWriteExt, Interest};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+/// A file region up to this size is copied into the bytes around it, because that is cheaper than
+/// the two additional system calls for sending it from the file.
+const SMALL_REGION_BYTES: usize = 16 * 1024;
+/// The number of bytes of file regions that are copied in one response.
+const COPIED_REGIONS_BYTES: usize = 128 * 1024;
+/// The number of pieces that one system call writes.
+const MAX_IO_SLICES: usize = 64;
+/// Keeps the bytes for TLS away from the start of a page. rustls copies them behind a header of five
+/// bytes, and some AMD processors copy 25 times slower if the target's offset in its page is just
+/// above the source's. That doubled the cost of a fetch.
+const SKEW_BYTES: usize = 128;
+
+/// Sends `frame` in full TLS records, however small its chunks are.
+pub(super) async fn send_encrypted(stream: &mut TlsStream, frame: Frame, idle: Duration) -> io::Result<()> {
+    let mut left = frame.len();
+    let mut allocation = vec![0; SKEW_BYTES + left.min(BULK_BYTES)];
+    let buffer = &mut allocation[SKEW_BYTES..];
+    let mut filled = 0;
+    for chunk in &frame.chunks {
+        let mut copied = 0;
+        while copied < chunk.len() {
+            let len = (chunk.len() - copied).min(buffer.len() - filled);
+            let room = &mut buffer[filled..filled + len];
+            match chunk {
+                Chunk::Bytes(bytes) => room.copy_from_slice(&bytes[copied..copied + len]),
+                Chunk::File(slice) => read_into(room, slice, slice.position + copied as u64)?,
+            }
+            (copied, filled, left) = (copied + len, filled + len, left - len);
+            if filled == buffer.len() || left == 0 {
+                timeout(idle, stream.write_all(&buffer[..filled])).await??;
+                filled = 0;
+            }
+        }
+    }
+    timeout(idle, stream.flush()).await?
+}
+
+/// A socket without TLS, and how long it may refuse bytes.
+pub(super) struct PlainSender<'a> {
+    pub(super) stream: &'a TcpStream,
+    pub(super) idle: Duration,
+}
+
+impl PlainSender<'_> {
+    pub(super) async fn send(&self, frame: Frame) -> io::Result<()> {
+        let mut chunks = frame.chunks;
+        let mut room = COPIED_REGIONS_BYTES;
+        for chunk in &mut chunks {
+            if let Chunk::File(slice) = chunk
+                && slice.len <= SMALL_REGION_BYTES.min(room)
+            {
+                room -= slice.len;
+                *chunk = Chunk::Bytes(read_region(slice, slice.position, slice.len)?);
+            }
+        }
+        let mut at = 0;
+        while at < chunks.len() {
+            match &mut chunks[at] {
+                Chunk::Bytes(_) => {
+                    let end = chunks[at..].iter().position(|chunk| matches!(chunk, Chunk::File(_))).map_or(chunks.len(), |n| at + n);
+                    let more = end < chunks.len();
+                    self.write_bytes(&mut chunks[at..end], more).await?;
+                    at = end;
+                }
+                Chunk::File(slice) => {
+                    self.write_file(slice).await?;
+                    at += 1;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes chunks of bytes. `more` tells the kernel to wait for the file region that follows, so
+    /// that both can share a packet.
+    async fn write_bytes(&self, chunks: &mut [Chunk], more: bool) -> io::Result<()> {
+        let mut first = 0;
+        loop {
+            while first < chunks.len() && matches!(&chunks[first], Chunk::Bytes(bytes) if bytes.is_empty()) {
+                first += 1;
+            }
+            if first == chunks.len() {
+                return Ok(());
+            }
+            let mut written = self
+                .when_writable(|stream| {
+                    let slices: Vec<IoSlice<'_>> = chunks[first..]
+                        .iter()
+                        .take(MAX_IO_SLICES)
+                        .filter_map(|chunk| match chunk {
+                            Chunk::Bytes(bytes) => Some(IoSlice::new(bytes)),
+                            Chunk::File(_) => None,
+                        })
+                        .collect();
+                    send(stream, &slices, more || chunks.len() - first > MAX_IO_SLICES)
+                })
+                .await?;
+            for chunk in &mut chunks[first..] {
+                let Chunk::Bytes(bytes) = chunk else { continue };
+                let n = written.min(bytes.len());
+                bytes.advance(n);
+                written -= n;
+                if written == 0 {
+                    break;
+                }
+            }
+        }
+    }
+
+    async fn write_file(&self, slice: &FileSlice) -> io::Result<()> {
+        let mut position = slice.position;
+        let mut left = slice.len;
+        while left > 0 {
+            let written = match self.when_writable(|stream| send_file(stream, slice, position, left)).await {
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => return self.copy_file(slice, position, left).await,
+                result => result?,
+            };
+            if written == 0 {
+                return Err(too_short());
+            }
+            position += written as u64;
+            left -= written;
+        }
+        Ok(())
+    }
+
+    /// Copies a file region to the socket in pieces, for systems whose kernel cannot send files
+    /// itself.
+    async fn copy_file(&self, slice: &FileSlice, mut position: u64, mut left: usize) -> io::Result<()> {
+        while left > 0 {
+            let piece = left.min(BULK_BYTES);
+            self.write_bytes(&mut [Chunk::Bytes(read_region(slice, position, piece)?)], left > piece).await?;
+            position += piece as u64;
+            left -= piece;
+        }
+        Ok(())
+    }
+
+    async fn when_writable(&self, mut write: impl FnMut(&TcpStream) -> io::Result<usize>) -> io::Result<usize> {
+        loop {
+            match self.stream.try_io(Interest::WRITABLE, || write(self.stream)) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                result => return result,
+            }
+            timeout(self.idle, self.stream.writable()).await??;
+        }
+    }
+}
+
+/// Returns `len` bytes of the slice's file from `position` on.
+fn read_region(slice: &FileSlice, position: u64, len: usize) -> io::Result<Bytes> {
+    let mut bytes = vec![0; len];
+    read_into(&mut bytes, slice, position)?;
+    Ok(bytes.into())
+}
+
+fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<()> {
+    let _call = Call::reading(&slice.file);
+    slice.file.read_exact_at(bytes, position).map_err(|error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => too_short(),
+        _ => read_failed(error),
+    })
+}
+
+/// Passes an error on. After an I/O error the reader's next fetch is verified, which finds a bad block.
+fn read_failed(error: io::Error) -> io::Error {
+    if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) {
+        ottla_log::internal::damage::distrust_fresh_bytes();
+    }
+    error
+}
+
+/// Returns the error for a file that is too short. The frame's length already includes the region,
+/// so the connection must be closed. The reader's next fetch is verified, which finds the damage.
+fn too_short() -> io::Error {
+    ottla_log::internal::damage::distrust_fresh_bytes();
+    io::Error::new(io::ErrorKind::UnexpectedEof, "a log segment is shorter than what was read from it")
+}
+
+#[cfg(target_os = "linux")]
+fn send(stream: &TcpStream, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
+    use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
+    let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
+    Ok(sendmsg(stream, slices, &mut SendAncillaryBuffer::default(), flags)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn send(stream: &TcpStream, slices: &[IoSlice<'_>], _more: bool) -> io::Result<usize> {
+    Ok(rustix::io::writev(stream, slices)?)
+}
+
+#[cfg(target_os = "linux")]
+fn send_file(stream: &TcpStream, slice: &FileSlice, mut position: u64, len: usize) -> io::Result<usize> {
+    use rustix::io::Errno;
+    let _call = Call::reading(&slice.file);
+    match rustix::fs::sendfile(stream, &slice.file, Some(&mut position), len) {
+        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Err(io::ErrorKind::Unsupported.into()),
+        result => result.map_err(|errno| read_failed(errno.into())),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn send_file(_stream: &TcpStream, _slice: &FileSlice, _position: u64, _len: usize) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_region_arrives_whole_without_sendfile() {
+        let content: Vec<u8> = (0..3 * BULK_BYTES + 100).map(|at| (at % 251) as u8).collect();
+        let mut file = tempfile::tempfile().expect("a file");
+        file.write_all(&content).expect("written");
+        let slice = FileSlice { file: file.into(), position: 7, len: content.len() - 20 };
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let mut client = TcpStream::connect(listener.local_addr().expect("its address")).await.expect("connected");
+        let (stream, _) = listener.accept().await.expect("accepted");
+        let (sender, mut received) = (PlainSender { stream: &stream, idle: Duration::from_secs(60) }, vec![0; slice.len]);
+        let both = async { tokio::try_join!(sender.copy_file(&slice, slice.position, slice.len), client.read_exact(&mut received)) };
+        timeout(sender.idle, both).await.expect("it ends").expect("sent");
+        assert!(received == content[7..][..slice.len]);
+    }
+}

@@ -1,0 +1,247 @@
+//! Reads requests from a socket and writes responses to it. Both are frames that begin with their
+//! length.
+//!
+//! Invariants:
+//! - The length that a frame claims is first compared with `socket.request.max.bytes`. The memory
+//!   for the frame then grows with the bytes that arrive, and not with the length that was claimed.
+//! - A connection that waits for its next request holds no buffer. The first bytes are read into a
+//!   buffer that all connections of a thread share.
+//! - If `queued.max.request.bytes` sets a limit, memory for the part of a request after the first
+//!   read is reserved before that part is read.
+
+use std::cell::RefCell;
+use std::io;
+use std::pin::Pin;
+use std::task::ready;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use ottla_control_plane::config::connections_max_idle;
+use ottla_security::transport::Transport;
+use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::frame::Frame;
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+use tokio::time::{Instant, Sleep};
+
+use super::follower_connections::Handle;
+use super::request_memory::RequestMemory;
+use super::sending::{PlainSender, send_encrypted};
+use crate::context::Node;
+
+/// The number of bytes of a request that are read before it gets memory of its own. Most requests
+/// are smaller than this, also one with a producer's default batch.
+const FIRST_READ_BYTES: usize = 20 * 1024;
+/// The same if requests have a limit for their memory, which does not count these bytes.
+const UNRESERVED_BYTES: usize = 4 * 1024;
+/// The buffer for a request first grows to this many bytes, and later to at most twice the bytes
+/// that have arrived.
+const READ_AHEAD_BYTES: usize = 256 * 1024;
+
+thread_local! {
+    static FIRST_READ: RefCell<[u8; FIRST_READ_BYTES]> = const { RefCell::new([0; FIRST_READ_BYTES]) };
+}
+
+/// Why a connection did not deliver another request.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReadError {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("nothing arrived for {0:?}")]
+    Idle(Duration),
+    #[error("the connection ended within a request ({arrived} of {expected} bytes)")]
+    Torn { arrived: usize, expected: usize },
+    #[error("a request of {size} bytes is larger than socket.request.max.bytes={limit}")]
+    TooLarge { size: i32, limit: i32 },
+    #[error("{0}")]
+    NotKafka(&'static str),
+}
+
+/// The socket of one connection, with the bytes that were read after the last frame.
+#[derive(Debug)]
+pub(crate) struct Socket {
+    stream: Transport,
+    buffer: BytesMut,
+    max_request_bytes: i32,
+    /// `None` if all requests together have no limit.
+    memory: Option<RequestMemory>,
+    /// Limits the wait for the next byte, in both directions.
+    idle: Duration,
+    /// Fires when a wait for bytes may have lasted too long. It is not set for each wait, because
+    /// that would cost a timer for each request. When it fires, it is set to the end of the current
+    /// wait.
+    alarm: Pin<Box<Sleep>>,
+    pub(super) handle: Handle,
+}
+
+impl Socket {
+    pub(crate) fn new(stream: Transport, node: &Node) -> Socket {
+        let config = node.config();
+        let (max_request_bytes, idle, memory) =
+            (config.socket_request_max_bytes, connections_max_idle(&config), node.request_memory.clone());
+        Socket {
+            stream,
+            buffer: BytesMut::new(),
+            max_request_bytes,
+            memory,
+            idle,
+            alarm: Box::pin(tokio::time::sleep(idle)),
+            handle: Handle::None,
+        }
+    }
+
+    /// Returns the next frame without its length, or `None` if the client has closed the connection
+    /// between two frames.
+    pub(crate) fn read_frame(&mut self) -> impl Future<Output = Result<Option<Bytes>, ReadError>> {
+        self.read_up_to(self.max_request_bytes, true)
+    }
+
+    /// As [`Socket::read_frame`], for a client that has not logged in. It cannot reserve the memory
+    /// that other clients wait for.
+    pub(crate) fn read_login_frame(&mut self, limit: i32) -> impl Future<Output = Result<Option<Bytes>, ReadError>> {
+        self.read_up_to(limit, false)
+    }
+
+    /// Returns the next frame if it is a request of this API. Returns `None` if it is not, and after
+    /// an error; [`Socket::read_frame`] then finds the frame or the reason. No bytes are lost if the
+    /// future is dropped.
+    pub(super) async fn read_frame_of(&mut self, api_key: Api) -> Option<Bytes> {
+        while self.buffer.len() < 6 {
+            self.read_first().await.ok().filter(|&bytes| bytes > 0)?;
+        }
+        if self.buffer[4..6] == api_key.code().to_be_bytes() { self.read_frame().await.ok()? } else { None }
+    }
+
+    async fn read_up_to(&mut self, limit: i32, reserves_memory: bool) -> Result<Option<Bytes>, ReadError> {
+        while self.buffer.len() < 4 {
+            if self.read_first().await? == 0 {
+                return match self.buffer.len() {
+                    0 => Ok(None),
+                    arrived => Err(ReadError::Torn { arrived, expected: 4 }),
+                };
+            }
+        }
+        let prefix = [self.buffer[0], self.buffer[1], self.buffer[2], self.buffer[3]];
+        let size = i32::from_be_bytes(prefix);
+        if size < 0 || size > limit {
+            return Err(match foreign_protocol(prefix) {
+                Some(text) => ReadError::NotKafka(text),
+                None => ReadError::TooLarge { size, limit },
+            });
+        }
+        let end = 4 + size as usize;
+        let reserved = match &self.memory {
+            Some(memory) if reserves_memory && self.buffer.len() < end => memory.reserve(end).await,
+            _ => None,
+        };
+        while self.buffer.len() < end {
+            let missing = end - self.buffer.len();
+            // A client may send fewer bytes than it claims. This costs little, because memory that
+            // is allocated but never written costs nothing.
+            let ahead = self.buffer.len().max(READ_AHEAD_BYTES);
+            if self.read_more(missing.min(ahead)).await? == 0 {
+                return Err(ReadError::Torn { arrived: self.buffer.len(), expected: end });
+            }
+        }
+        // If nothing follows the request, it takes the whole buffer, so that a waiting connection
+        // holds none.
+        let mut frame = if self.buffer.len() == end { std::mem::take(&mut self.buffer) } else { self.buffer.split_to(end) };
+        frame.advance(4);
+        let frame = frame.freeze();
+        Ok(Some(match reserved {
+            // The records of a produce request stay in its frame, so the frame keeps its memory
+            // reserved. Every other request is decoded into memory of its own, as in Kafka.
+            Some(reserved) if frame.starts_with(&Api::Produce.code().to_be_bytes()) => reserved.with(frame),
+            _ => frame,
+        }))
+    }
+
+    /// Reads into the thread's buffer and copies what arrived.
+    async fn read_first(&mut self) -> Result<usize, ReadError> {
+        let Socket { stream, buffer, idle, alarm, memory, .. } = self;
+        let room = if memory.is_some() { UNRESERVED_BYTES } else { FIRST_READ_BYTES };
+        let read = std::future::poll_fn(|context| {
+            FIRST_READ.with_borrow_mut(|first| {
+                let mut first = ReadBuf::new(&mut first[..room]);
+                ready!(Pin::new(&mut *stream).poll_read(context, &mut first))?;
+                buffer.extend_from_slice(first.filled());
+                Ok(first.filled().len()).into()
+            })
+        });
+        unless_idle(alarm, *idle, read).await
+    }
+
+    async fn read_more(&mut self, room: usize) -> Result<usize, ReadError> {
+        self.buffer.reserve(room);
+        unless_idle(&mut self.alarm, self.idle, self.stream.read_buf(&mut self.buffer)).await
+    }
+
+    /// Writes all of `frame`. If the client accepts no bytes for as long as a connection may be
+    /// idle, the function returns an error.
+    pub(crate) async fn write_frame(&mut self, frame: Frame) -> io::Result<()> {
+        match &mut self.stream {
+            Transport::Plain(stream) => PlainSender { stream, idle: self.idle }.send(frame).await,
+            Transport::Tls(stream) => Box::pin(send_encrypted(stream, frame, self.idle)).await,
+        }
+    }
+
+    /// Lets the node end the connection of a follower when one of several disks stalls. Called for each
+    /// request.
+    #[inline]
+    pub(super) fn note_client(&mut self, node: &Node, is_follower: bool, api_key: Option<Api>) {
+        match (&self.handle, is_follower) {
+            (Handle::Listed { .. }, _) | (Handle::None, false) => {}
+            (Handle::Spare(_), false) if api_key == Some(Api::ApiVersions) => {}
+            (Handle::Spare(_), false) => self.handle = Handle::None,
+            (_, true) => self.list_as_follower(node),
+        }
+    }
+
+    fn list_as_follower(&mut self, node: &Node) {
+        let handle = match &self.stream {
+            Transport::Plain(stream) if node.config().log_dirs.len() > 1 => Handle::spare(stream),
+            _ => std::mem::take(&mut self.handle),
+        };
+        self.handle = node.follower_connections.list(handle);
+    }
+}
+
+/// Returns the API that a frame names in its header.
+pub(super) fn api_key(frame: &Bytes) -> Option<Api> {
+    let code = frame.first_chunk::<2>()?;
+    Api::from_code(i16::from_be_bytes(*code))
+}
+
+/// Returns an error if nothing arrives for as long as a connection may be idle.
+async fn unless_idle(
+    alarm: &mut Pin<Box<Sleep>>,
+    idle: Duration,
+    read: impl Future<Output = io::Result<usize>>,
+) -> Result<usize, ReadError> {
+    let gives_up = Instant::now() + idle;
+    tokio::pin!(read);
+    loop {
+        tokio::select! {
+            biased;
+            result = &mut read => return Ok(result?),
+            () = alarm.as_mut() => match Instant::now() < gives_up {
+                true => alarm.as_mut().reset(gives_up),
+                false => return Err(ReadError::Idle(idle)),
+            },
+        }
+    }
+}
+
+/// Recognises the protocol of a client that does not speak Kafka's, by the first four bytes that it
+/// sent.
+fn foreign_protocol(prefix: [u8; 4]) -> Option<&'static str> {
+    match &prefix {
+        b"GET " | b"POST" | b"PUT " | b"HEAD" | b"OPTI" | b"DELE" | b"PATC" | b"CONN" | b"PRI " => {
+            Some("this is an HTTP request, but the listener speaks the Kafka protocol")
+        }
+        [0x16, 0x03, 0..=4, _] => {
+            Some("this is a TLS handshake, but the listener has no TLS (is security.protocol=SSL or SASL_SSL set in the client?)")
+        }
+        b"SSH-" => Some("this is an SSH client, but the listener speaks the Kafka protocol"),
+        _ => None,
+    }
+}

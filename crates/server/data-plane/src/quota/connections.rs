@@ -1,0 +1,322 @@
+//! Limits the number of connections, and the rate of new ones: for the whole broker, for a
+//! listener, and for one address.
+//!
+//! A listener that has reached its limit or exceeds its rate leaves new connections in the kernel's
+//! queue for a while. If an address exceeds its rate, its new connection is closed after the time
+//! that it should have waited. If it has too many connections, the new one is closed at once. The
+//! limits of the whole broker do not apply to the listener between brokers if there are other
+//! listeners, so that clients cannot lock brokers out. Source: Kafka's `ConnectionQuotas`. This
+//! code has no clock; the caller passes the time.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::{IpAddr, ToSocketAddrs};
+use std::sync::Arc;
+
+use ottla_control_plane::config::{BrokerConfig, connection_overrides};
+use ottla_server_common::rate::{Rate, Windows};
+
+/// A rate that means "no limit".
+const UNLIMITED: i64 = i32::MAX as i64;
+
+/// The number of addresses at which the rates of inactive ones are first removed.
+const ADDRESSES_BEFORE_SWEEP: usize = 1024;
+
+/// The limits from the configs.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ConnectionLimits {
+    total: usize,
+    per_ip: usize,
+    per_ip_overrides: HashMap<IpAddr, usize>,
+    rate: Option<f64>,
+    /// The limits of each listener, by its name in lower case.
+    listeners: BTreeMap<String, ListenerLimits>,
+    /// The listener to which the limits of the whole broker do not apply.
+    protected: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+struct ListenerLimits {
+    total: Option<usize>,
+    rate: Option<f64>,
+}
+
+fn count(number: i64) -> usize {
+    usize::try_from(number).unwrap_or(0)
+}
+
+fn rate(number: i64) -> Option<f64> {
+    (number < UNLIMITED).then_some(number as f64)
+}
+
+impl ConnectionLimits {
+    pub(crate) fn of(config: &BrokerConfig) -> ConnectionLimits {
+        let mut listeners: BTreeMap<String, ListenerLimits> = BTreeMap::new();
+        for (name, value) in config.originals() {
+            let Some((listener, name)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else { continue };
+            let Ok(value) = value.trim().parse::<i64>() else { continue };
+            match name {
+                "max.connections" => listeners.entry(listener.to_owned()).or_default().total = Some(count(value)),
+                "max.connection.creation.rate" => listeners.entry(listener.to_owned()).or_default().rate = rate(value),
+                _ => {}
+            }
+        }
+        let client_listeners = config.broker_listeners().count();
+        ConnectionLimits {
+            total: count(i64::from(config.max_connections)),
+            per_ip: count(i64::from(config.max_connections_per_ip)),
+            per_ip_overrides: overrides(config),
+            rate: rate(config.long("max.connection.creation.rate")),
+            listeners,
+            protected: (client_listeners > 1).then(|| config.inter_broker_listener_name.clone()),
+        }
+    }
+
+    fn listener(&self, name: &str) -> ListenerLimits {
+        self.listeners.get(&name.to_ascii_lowercase()).copied().unwrap_or_default()
+    }
+
+    fn is_protected(&self, listener: &str) -> bool {
+        self.protected.as_deref() == Some(listener)
+    }
+
+    fn per_ip(&self, ip: IpAddr) -> usize {
+        self.per_ip_overrides.get(&ip).copied().unwrap_or(self.per_ip)
+    }
+}
+
+/// Returns the limits of single addresses. A host of a dynamic config may have no address.
+fn overrides(config: &BrokerConfig) -> HashMap<IpAddr, usize> {
+    connection_overrides(config).into_iter().filter_map(|limit| limit.inspect_err(|error| tracing::error!("{error}")).ok()).collect()
+}
+
+/// Returns the address for a name in a quota.
+fn resolve(host: &str) -> Option<IpAddr> {
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    // Only a name needs a request to the network, and this happens only when the configs change.
+    host.parse().ok().or_else(|| Some((host, 0).to_socket_addrs().ok()?.next()?.ip())).map(|ip: IpAddr| ip.to_canonical())
+}
+
+/// What happens to a new connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Admission {
+    Admitted,
+    /// The limit is reached, but the connection may wait.
+    Full,
+    /// The address exceeds its rate. The connection must be closed after this many milliseconds.
+    Throttled {
+        ms: u32,
+    },
+    /// The address already has this many connections. The new one must be closed.
+    TooMany {
+        limit: usize,
+    },
+}
+
+/// The number of connections, and the rate at which they arrived.
+#[derive(Debug)]
+pub(crate) struct Connections {
+    windows: Windows,
+    limits: ConnectionLimits,
+    default_ip_rate: Option<f64>,
+    ip_rates: HashMap<IpAddr, f64>,
+    total: usize,
+    per_ip: HashMap<IpAddr, usize>,
+    per_listener: HashMap<Arc<str>, usize>,
+    rate: Rate,
+    listener_rates: HashMap<Arc<str>, Rate>,
+    ip_usage: HashMap<IpAddr, (Rate, i64)>,
+    sweep_at: usize,
+}
+
+impl Connections {
+    pub(crate) fn new(windows: Windows, limits: ConnectionLimits) -> Connections {
+        Connections {
+            windows,
+            limits,
+            default_ip_rate: None,
+            ip_rates: HashMap::new(),
+            total: 0,
+            per_ip: HashMap::new(),
+            per_listener: HashMap::new(),
+            rate: Rate::default(),
+            listener_rates: HashMap::new(),
+            ip_usage: HashMap::new(),
+            sweep_at: ADDRESSES_BEFORE_SWEEP,
+        }
+    }
+
+    pub(crate) fn update_limits(&mut self, limits: ConnectionLimits) {
+        self.limits = limits;
+    }
+
+    /// Applies the rates for single addresses, by name, and the default for all others.
+    pub(crate) fn update_ip_rates(&mut self, default: Option<f64>, named: BTreeMap<String, f64>) {
+        self.default_ip_rate = default.filter(|&rate| rate < UNLIMITED as f64);
+        self.ip_rates = named.into_iter().filter_map(|(name, rate)| Some((resolve(&name)?, rate))).collect();
+    }
+
+    /// Returns whether this listener may have one more connection.
+    pub(crate) fn has_room(&self, listener: &str) -> bool {
+        let on_listener = self.per_listener.get(listener).copied().unwrap_or(0);
+        let room = self.limits.listener(listener).total.is_none_or(|limit| on_listener < limit);
+        room && (self.limits.is_protected(listener) || self.total < self.limits.total)
+    }
+
+    /// Returns by how many connections the limit of the whole broker is exceeded, and the listener
+    /// whose connections must not be closed for it.
+    pub(crate) fn excess(&self) -> (usize, Option<String>) {
+        (self.total.saturating_sub(self.limits.total), self.limits.protected.clone())
+    }
+
+    /// Counts a new connection. Returns how long its listener must not accept another one, in
+    /// milliseconds.
+    pub(crate) fn arrived(&mut self, listener: &Arc<str>, now_ms: i64) -> u32 {
+        let windows = self.windows;
+        let mut pause_ms = 0;
+        let throttle = |rate: &mut Rate, limit: Option<f64>| {
+            rate.record(windows, 1.0, now_ms);
+            limit.map_or(0, |limit| rate.throttle_ms(windows, limit, now_ms))
+        };
+        if !self.limits.is_protected(listener) {
+            pause_ms = throttle(&mut self.rate, self.limits.rate);
+        }
+        let limit = self.limits.listener(listener).rate;
+        pause_ms = pause_ms.max(throttle(self.listener_rates.entry(Arc::clone(listener)).or_default(), limit));
+        bounded(pause_ms, windows)
+    }
+
+    /// Counts a connection as open, or returns why it cannot be. The caller must report its end to
+    /// [`Connections::left`].
+    pub(crate) fn admit(&mut self, listener: &Arc<str>, ip: IpAddr, now_ms: i64) -> Admission {
+        let ip = ip.to_canonical();
+        if !self.has_room(listener) {
+            return Admission::Full;
+        }
+        if let Some(limit) = self.ip_rates.get(&ip).copied().or(self.default_ip_rate) {
+            let windows = self.windows;
+            self.sweep(ip, now_ms);
+            let (rate, last_ms) = self.ip_usage.entry(ip).or_default();
+            *last_ms = now_ms;
+            rate.record(windows, 1.0, now_ms);
+            let throttle_ms = rate.throttle_ms(windows, limit, now_ms);
+            if throttle_ms > 0 {
+                // A refused connection does not count towards the rates.
+                rate.record(windows, -1.0, now_ms);
+                if !self.limits.is_protected(listener) {
+                    self.rate.record(windows, -1.0, now_ms);
+                }
+                self.listener_rates.entry(Arc::clone(listener)).or_default().record(windows, -1.0, now_ms);
+                return Admission::Throttled { ms: bounded(throttle_ms, windows) };
+            }
+        }
+        let limit = self.limits.per_ip(ip);
+        let on_ip = self.per_ip.get(&ip).copied().unwrap_or(0);
+        if on_ip >= limit {
+            return Admission::TooMany { limit };
+        }
+        self.per_ip.insert(ip, on_ip + 1);
+        *self.per_listener.entry(Arc::clone(listener)).or_default() += 1;
+        self.total += 1;
+        Admission::Admitted
+    }
+
+    /// Notes that an open connection has ended.
+    pub(crate) fn left(&mut self, listener: &str, ip: IpAddr) {
+        let ip = ip.to_canonical();
+        if let Some(on_ip) = self.per_ip.get_mut(&ip) {
+            *on_ip -= 1;
+            if *on_ip == 0 {
+                self.per_ip.remove(&ip);
+            }
+        }
+        if let Some(on_listener) = self.per_listener.get_mut(listener) {
+            *on_listener = on_listener.saturating_sub(1);
+        }
+        self.total = self.total.saturating_sub(1);
+    }
+
+    /// Removes the addresses that have been inactive for so long that they are the same as new
+    /// ones.
+    fn sweep(&mut self, coming: IpAddr, now_ms: i64) {
+        if self.ip_usage.len() >= self.sweep_at && !self.ip_usage.contains_key(&coming) {
+            let memory_ms = self.windows.memory_ms();
+            self.ip_usage.retain(|_, (_, last_ms)| now_ms - *last_ms < memory_ms);
+            self.sweep_at = (self.ip_usage.len() * 2).max(ADDRESSES_BEFORE_SWEEP);
+        }
+    }
+}
+
+/// Limits a pause to the length of one window.
+fn bounded(ms: i64, windows: Windows) -> u32 {
+    u32::try_from(ms.clamp(0, windows.size_ms)).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WINDOWS: Windows = Windows { count: 11, size_ms: 1000 };
+    const IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
+    const OTHER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
+
+    fn connections(pairs: &[(&str, &str)]) -> Connections {
+        let base = [("listeners", "PLAINTEXT://:0,CONTROLLER://:0"), ("advertised.listeners", "PLAINTEXT://a:1")];
+        let properties = base.iter().chain(pairs).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        Connections::new(WINDOWS, ConnectionLimits::of(&BrokerConfig::from_properties(&properties).expect("valid")))
+    }
+
+    fn listener() -> Arc<str> {
+        "PLAINTEXT".into()
+    }
+
+    #[test]
+    fn an_address_has_only_so_many_connections() {
+        let mut all = connections(&[("max.connections.per.ip", "1"), ("max.connections.per.ip.overrides", "10.0.0.2:2")]);
+        assert_eq!(all.admit(&listener(), IP, 0), Admission::Admitted);
+        assert_eq!(all.admit(&listener(), IP, 0), Admission::TooMany { limit: 1 });
+        assert_eq!(all.admit(&listener(), OTHER, 0), Admission::Admitted);
+        assert_eq!(all.admit(&listener(), OTHER, 0), Admission::Admitted);
+        assert_eq!(all.admit(&listener(), OTHER, 0), Admission::TooMany { limit: 2 });
+        all.left("PLAINTEXT", IP);
+        assert_eq!(all.admit(&listener(), IP, 0), Admission::Admitted);
+        // This is the same address in the form of IPv6.
+        assert_eq!(all.admit(&listener(), "::ffff:10.0.0.1".parse().expect("an address"), 0), Admission::TooMany { limit: 1 });
+    }
+
+    #[test]
+    fn a_full_broker_or_listener_takes_no_more() {
+        let mut all = connections(&[("max.connections", "1")]);
+        assert_eq!(all.admit(&listener(), IP, 0), Admission::Admitted);
+        assert_eq!(all.admit(&listener(), OTHER, 0), Admission::Full);
+        all.left("PLAINTEXT", IP);
+        assert!(all.has_room("PLAINTEXT"));
+        let mut all = connections(&[("listener.name.plaintext.max.connections", "1")]);
+        assert_eq!(all.admit(&listener(), IP, 0), Admission::Admitted);
+        assert!(!all.has_room("PLAINTEXT"));
+        assert!(all.has_room("OTHER"));
+    }
+
+    #[test]
+    fn a_listener_over_its_rate_pauses() {
+        let mut all = connections(&[("max.connection.creation.rate", "5")]);
+        // Fifty connections in ten seconds are allowed. The next one costs 0.2 seconds.
+        assert!((0..50).all(|_| all.arrived(&listener(), 0) == 0));
+        assert_eq!(all.arrived(&listener(), 0), 200);
+        // A pause is never longer than one window.
+        (0..100).for_each(|_| assert!(all.arrived(&listener(), 0) > 0));
+        assert_eq!(all.arrived(&listener(), 0), 1000);
+    }
+
+    #[test]
+    fn an_address_over_its_rate_is_closed_later_and_does_not_count() {
+        let mut all = connections(&[]);
+        all.update_ip_rates(None, BTreeMap::from([("10.0.0.1".to_owned(), 1.0)]));
+        assert!((0..10).all(|_| all.admit(&listener(), IP, 0) == Admission::Admitted));
+        assert_eq!(all.admit(&listener(), IP, 0), Admission::Throttled { ms: 1000 });
+        assert_eq!(all.admit(&listener(), OTHER, 0), Admission::Admitted);
+        assert_eq!(all.admit(&listener(), IP, 12_000), Admission::Admitted);
+        all.update_ip_rates(Some(1.0), BTreeMap::new());
+        assert!((0..10).all(|_| all.admit(&listener(), OTHER, 20_000) == Admission::Admitted));
+        assert_eq!(all.admit(&listener(), OTHER, 20_000), Admission::Throttled { ms: 1000 });
+    }
+}

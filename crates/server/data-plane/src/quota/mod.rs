@@ -1,0 +1,217 @@
+//! Quotas limit how much of the broker's bandwidth and time a client may use, and how many
+//! partitions it may change.
+//!
+//! If a client exceeds its quota, the broker answers at once, tells the client the throttle time,
+//! and does not read from it during that time (KIP-219). The response to a fetch then has no
+//! records. A strict quota for changes of partitions refuses the request instead (KIP-599).
+//!
+//! Invariant: if no quota is set, a request only reads a flag ([`Quotas::account`]). Sources:
+//! Kafka's `ClientQuotaManager` and its subclasses, `RequestHandlerHelper`, and `KafkaApis` for
+//! what counts.
+//!
+//! Differs: the time of a request is the time for which its handler computes. Kafka adds the time
+//! of its network threads, which do not exist here.
+
+mod clients;
+pub(crate) mod connections;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, MutexGuard};
+
+use ottla_control_plane::config::BrokerConfig;
+use ottla_controller::{PartitionChangeQuota, quotas as names};
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_server_common::account::Account;
+use ottla_server_common::rate::Windows;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::api_key::Api;
+
+use self::clients::{ClientQuotas, connection_rates};
+use self::connections::{ConnectionLimits, Connections};
+
+/// What a quota limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum QuotaKind {
+    /// Bytes of Produce requests per second.
+    Produce,
+    /// Bytes of Fetch responses per second.
+    Fetch,
+    /// The time to handle requests, as a percentage of one processor's time.
+    Request,
+    /// The number of partitions that are created and deleted per second.
+    ControllerMutation,
+}
+
+const KINDS: [(QuotaKind, &str); 4] = [
+    (QuotaKind::Produce, names::PRODUCER_BYTE_RATE),
+    (QuotaKind::Fetch, names::CONSUMER_BYTE_RATE),
+    (QuotaKind::Request, names::REQUEST_PERCENTAGE),
+    (QuotaKind::ControllerMutation, names::CONTROLLER_MUTATION_RATE),
+];
+
+/// All quotas of a node, and how much of them is used.
+pub struct Quotas {
+    clock: Arc<dyn Clock>,
+    /// Whether any client has a quota.
+    any: AtomicBool,
+    set: [AtomicBool; KINDS.len()],
+    clients: [Mutex<ClientQuotas>; KINDS.len()],
+    pub(crate) connections: Mutex<Connections>,
+    /// `quota.window.size.seconds`. A request quota never throttles a client for longer than this.
+    window_ms: i64,
+}
+
+impl Quotas {
+    pub fn new(config: &BrokerConfig, clock: Arc<dyn Clock>) -> Quotas {
+        let windows = |prefix: &str| Windows {
+            count: usize::try_from(config.long(&format!("{prefix}quota.window.num"))).unwrap_or(1).max(1),
+            size_ms: config.long(&format!("{prefix}quota.window.size.seconds")).max(1).saturating_mul(1000),
+        };
+        let (requests, mutations) = (windows(""), windows("controller."));
+        let quotas = |kind| if kind == QuotaKind::ControllerMutation { mutations } else { requests };
+        Quotas {
+            clock,
+            any: AtomicBool::new(false),
+            set: Default::default(),
+            clients: KINDS.map(|(kind, _)| Mutex::new(ClientQuotas::new(quotas(kind)))),
+            connections: Mutex::new(Connections::new(requests, ConnectionLimits::of(config))),
+            window_ms: requests.size_ms,
+        }
+    }
+
+    /// Returns the time that the quotas use.
+    pub(crate) fn now_ms(&self) -> i64 {
+        i64::try_from(self.clock.monotonic_ms()).unwrap_or(i64::MAX)
+    }
+
+    /// Returns an account for a request, or `None` if no client has a quota.
+    pub(crate) fn account(&self) -> Option<Arc<Account>> {
+        self.any.load(Ordering::Relaxed).then(|| Arc::new(Account::new()))
+    }
+
+    fn is_set(&self, kind: QuotaKind) -> bool {
+        self.set[kind as usize].load(Ordering::Relaxed)
+    }
+
+    fn clients(&self, kind: QuotaKind) -> MutexGuard<'_, ClientQuotas> {
+        self.clients[kind as usize].lock()
+    }
+
+    fn record(&self, kind: QuotaKind, ctx: &RequestContext, amount: f64, at_most_ms: i64, now_ms: i64) -> u32 {
+        match self.is_set(kind) {
+            true => self.clients(kind).record(&ctx.principal.name, client_id(ctx), amount, at_most_ms, now_ms),
+            false => 0,
+        }
+    }
+
+    fn record_time(&self, ctx: &RequestContext, account: &Account, now_ms: i64) -> u32 {
+        let percentage = account.busy() as f64 * 100.0 / 1e9;
+        self.record(QuotaKind::Request, ctx, percentage, self.window_ms, now_ms)
+    }
+
+    /// Counts a request that has been handled, and returns its throttle time in milliseconds. If a
+    /// request has no response (`acks=0`), its time does not count.
+    pub(crate) fn settle(&self, ctx: &RequestContext, has_response: bool) -> u32 {
+        let Some(account) = &ctx.account else { return 0 };
+        if let Some(decided_ms) = account.decided() {
+            return decided_ms;
+        }
+        let now_ms = self.now_ms();
+        let bandwidth_ms = match ctx.api {
+            Api::Produce => self.record(QuotaKind::Produce, ctx, ctx.request_bytes as f64, i64::MAX, now_ms),
+            _ => 0,
+        };
+        let time_ms = if has_response { self.record_time(ctx, account, now_ms) } else { 0 };
+        let throttle_ms = bandwidth_ms.max(time_ms).max(account.mutation_ms.load(Ordering::Relaxed));
+        account.decided_ms.store(u64::from(throttle_ms), Ordering::Relaxed);
+        throttle_ms
+    }
+
+    /// Counts a fetch whose response would have this many bytes. If this returns a throttle time,
+    /// the response must have no records, and its bytes do not count.
+    pub(crate) fn settle_fetch(&self, ctx: &RequestContext, bytes: usize) -> u32 {
+        let Some(account) = &ctx.account else { return 0 };
+        let now_ms = self.now_ms();
+        let time_ms = self.record_time(ctx, account, now_ms);
+        let bandwidth_ms = self.record(QuotaKind::Fetch, ctx, bytes as f64, i64::MAX, now_ms);
+        let throttle_ms = bandwidth_ms.max(time_ms);
+        if throttle_ms > 0 && self.is_set(QuotaKind::Fetch) {
+            self.clients(QuotaKind::Fetch).unrecord(&ctx.principal.name, client_id(ctx), bytes as f64, now_ms);
+        }
+        account.decided_ms.store(u64::from(throttle_ms), Ordering::Relaxed);
+        throttle_ms
+    }
+
+    /// Returns the largest number of bytes that a client can fetch at once without necessarily
+    /// being throttled. A larger response could never be sent.
+    pub(crate) fn fetch_burst(&self, ctx: &RequestContext) -> Option<usize> {
+        if ctx.account.is_none() || !self.is_set(QuotaKind::Fetch) {
+            return None;
+        }
+        let burst = self.clients(QuotaKind::Fetch).burst(&ctx.principal.name, client_id(ctx))?;
+        Some(burst as usize)
+    }
+
+    /// Returns the quota for the partitions that the client of this request changes, or `None` if
+    /// it has none. From version `strict_since` of the API on, changes that exceed the quota are
+    /// refused. In earlier versions they only cause a throttle time.
+    pub fn partition_changes(self: &Arc<Self>, ctx: &RequestContext, strict_since: i16) -> Option<PartitionChangeQuota> {
+        let account = Arc::clone(ctx.account.as_ref()?);
+        let mut take = self.mutations_of(ctx, ctx.api_version >= strict_since)?;
+        Some(Box::new(move |partitions| {
+            let (allowed, throttle_ms) = take(partitions);
+            account.mutation_ms.fetch_max(throttle_ms, Ordering::Relaxed);
+            allowed
+        }))
+    }
+
+    /// Does the same as [`Quotas::partition_changes`] for topics that the broker creates because a
+    /// client's request needs them. Topics that exceed the quota are refused, and the request
+    /// itself is not throttled for them.
+    pub fn topic_creation(self: &Arc<Self>, ctx: &RequestContext) -> Option<PartitionChangeQuota> {
+        let mut take = self.mutations_of(ctx, true)?;
+        Some(Box::new(move |partitions| take(partitions).0))
+    }
+
+    /// Returns a function that counts the partitions that the client of this request changes. The
+    /// function returns whether the change is allowed, and the throttle time.
+    fn mutations_of(self: &Arc<Self>, ctx: &RequestContext, strict: bool) -> Option<impl FnMut(usize) -> (bool, u32) + Send + use<>> {
+        if ctx.account.is_none() || !self.is_set(QuotaKind::ControllerMutation) {
+            return None;
+        }
+        let (quotas, user, client) = (Arc::clone(self), ctx.principal.name.clone(), client_id(ctx).to_owned());
+        Some(move |partitions: usize| {
+            let mut mutations = quotas.clients(QuotaKind::ControllerMutation);
+            mutations.take(&user, &client, partitions as f64, strict, quotas.now_ms())
+        })
+    }
+}
+
+fn client_id(ctx: &RequestContext) -> &str {
+    ctx.client_id.as_deref().unwrap_or_default()
+}
+
+impl Publisher for Quotas {
+    fn name(&self) -> &str {
+        "quotas"
+    }
+
+    fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        if !delta.client_quotas_changed() {
+            return;
+        }
+        let mut any = false;
+        for (kind, key) in KINDS {
+            let is_set = self.clients(kind).update(&image.client_quotas, key);
+            self.set[kind as usize].store(is_set, Ordering::Relaxed);
+            any |= is_set;
+        }
+        self.any.store(any, Ordering::Relaxed);
+        let (default, named) = connection_rates(&image.client_quotas, names::CONNECTION_CREATION_RATE);
+        self.connections.lock().update_ip_rates(default, named);
+    }
+}

@@ -1,0 +1,52 @@
+//! Logs why a producer's records were rejected, because many producers drop them without saying why.
+//!
+//! Invariant: each topic and error code gets one warning a minute, and no client can make the log or
+//! this state grow faster than `MAX_WARNINGS` allows.
+
+use std::collections::BTreeSet;
+
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+const PERIOD_MS: u64 = 60_000;
+/// The most warnings in one period.
+const MAX_WARNINGS: usize = 100;
+
+/// Errors of normal operation, after which a client refreshes its metadata or waits, and retries.
+const ROUTINE: [ErrorCode; 4] =
+    [ErrorCode::NotLeaderOrFollower, ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId, ErrorCode::ConcurrentTransactions];
+
+#[derive(Debug, Default)]
+pub struct RejectedRecords(Mutex<Period>);
+
+#[derive(Debug, Default)]
+struct Period {
+    start_ms: u64,
+    logged: BTreeSet<(String, i16)>,
+}
+
+impl RejectedRecords {
+    /// Logs a rejected batch, unless the error is routine or was logged recently.
+    pub(crate) fn log(&self, now_ms: u64, ctx: &RequestContext, (topic, partition): (&str, i32), code: ErrorCode, reason: &str) {
+        if ROUTINE.contains(&code) || !self.admit(now_ms, topic, code) {
+            return;
+        }
+        tracing::warn!(
+            "rejected records for {topic:.249}-{partition} from client '{:.200}' at {} ({}): {}: {reason:.500} \
+             (logged once a minute per topic and error)",
+            ctx.client_id.as_deref().unwrap_or_default(),
+            ctx.client_address,
+            ctx.principal,
+            code.name(),
+        );
+    }
+
+    fn admit(&self, now_ms: u64, topic: &str, code: ErrorCode) -> bool {
+        let mut period = self.0.lock();
+        if period.logged.is_empty() || now_ms.saturating_sub(period.start_ms) >= PERIOD_MS {
+            *period = Period { start_ms: now_ms, logged: BTreeSet::new() };
+        }
+        period.logged.len() < MAX_WARNINGS && period.logged.insert((format!("{topic:.249}"), code.code()))
+    }
+}

@@ -1,0 +1,265 @@
+//! Reads the records that only the bucket still has, for consumers, share groups and searches by
+//! time. Sources: `RemoteLogManager.read`, `RemoteLogReader`, `DelayedRemoteFetch`, KIP-405, KIP-956.
+//!
+//! A request asks its [`Round`], which never waits. The round starts a job, which reads through
+//! [`tiers`] in a task of its own and then wakes the request.
+//!
+//! Invariants:
+//! - A failure is an error that clients retry. It is never OFFSET_OUT_OF_RANGE, which would reset
+//!   them, and no read passes over records that it cannot get.
+//! - Records count against one budget from their read until their response is sent.
+//!
+//! Differs: a job outlives its request, and the next request gets its records. Kafka cancels the
+//! read, so a store that is slower than `remote.fetch.max.wait.ms` serves nothing.
+//!
+//! Differs: reads beyond the limit wait, and a failure is KAFKA_STORAGE_ERROR. Kafka answers
+//! UNKNOWN_SERVER_ERROR in both cases.
+
+mod account;
+mod round;
+mod tiers;
+
+use std::collections::HashMap;
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use self::account::Account;
+pub use self::account::Fetches;
+pub(crate) use self::round::Round;
+use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
+use ottla_log::storage::log::{FetchIsolation, MAX_TIMESTAMP, TimestampAndOffset};
+use ottla_replication::partition::Partition;
+use ottla_replication::waiters::WaiterSet;
+use ottla_server_common::tasks::boxed;
+use ottla_tiering::Tier;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use self::tiers::{Failure, Read, Tiers};
+
+/// The memory for records on their way to consumers. The caches of the store have their own.
+const BUDGET_BYTES: usize = 64 << 20;
+/// Clients choose the number of reads, and each takes memory while it waits.
+const MAX_JOBS: usize = 10_000;
+/// A read that takes longer fails, so that it gives its turn back.
+const READ_LIMIT: Duration = Duration::from_secs(120);
+/// How long records wait for their consumer while memory is plentiful. It is the default of
+/// `max.poll.interval.ms`.
+const KEPT_FOR: Duration = Duration::from_secs(300);
+/// A failure stands for this long, because consumers try again without a pause.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// What a job reads. Requests that want the same share one job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Place {
+    topic_id: Uuid,
+    partition: i32,
+    /// Under another leader, the offset may hold other records.
+    leader_epoch: i32,
+    offset: i64,
+    is_committed: bool,
+    skips_cache: bool,
+}
+
+struct Job {
+    place: Place,
+    max_bytes: usize,
+    begun: Instant,
+    /// The number of requests that have asked for it.
+    requests: AtomicUsize,
+    outcome: OnceLock<Result<Read, ErrorCode>>,
+    waiters: Arc<WaiterSet>,
+    /// Notified when a request has got the outcome.
+    collected: Notify,
+}
+
+/// Records, with their part of the budget.
+struct Charged {
+    records: Bytes,
+    _memory: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.records
+    }
+}
+
+/// The remote reads of a broker that can tier.
+pub struct RemoteReads {
+    tier: Arc<Tier>,
+    config: Arc<DynamicConfig>,
+    pub account: Account,
+    jobs: Mutex<HashMap<Place, Arc<Job>>>,
+    /// One permit for each byte.
+    memory: Arc<Semaphore>,
+    turns: Semaphore,
+    /// The number of permits that `turns` has in all.
+    turn_count: Mutex<usize>,
+    /// See [`Round::give_way`].
+    responses: Semaphore,
+}
+
+fn duration(config: &BrokerConfig, name: &str) -> Duration {
+    Duration::from_millis(config.long(name).clamp(0, i32::MAX.into()).unsigned_abs())
+}
+
+impl RemoteReads {
+    pub fn new(tier: Arc<Tier>, config: Arc<DynamicConfig>, clock: Arc<dyn Clock>) -> Arc<RemoteReads> {
+        Arc::new(RemoteReads {
+            tier,
+            account: Account::new(config.static_config(), clock),
+            config,
+            jobs: Mutex::default(),
+            memory: Arc::new(Semaphore::new(BUDGET_BYTES)),
+            turns: Semaphore::new(0),
+            turn_count: Mutex::new(0),
+            responses: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)),
+        })
+    }
+
+    /// Returns the number of reads that have not ended.
+    pub fn pending(&self) -> usize {
+        self.jobs.lock().values().filter(|job| job.outcome.get().is_none()).count()
+    }
+
+    pub fn used_bytes(&self) -> usize {
+        BUDGET_BYTES - self.memory.available_permits()
+    }
+
+    /// Returns the time limit of a search whose client sets none.
+    pub(crate) fn search_limit(&self) -> Duration {
+        duration(&self.config.current(), "remote.list.offsets.request.timeout.ms")
+    }
+
+    /// As `Log::offset_for_timestamp` for a time or [`MAX_TIMESTAMP`], across both tiers.
+    pub(crate) async fn offset_for_timestamp(
+        &self,
+        partition: &Partition,
+        timestamp: i64,
+        deadline: Instant,
+    ) -> Result<Option<TimestampAndOffset>, ErrorCode> {
+        let tiers = Tiers::new(&self.tier, partition)?;
+        let search = async { if timestamp == MAX_TIMESTAMP { tiers.latest_record().await } else { tiers.first_since(timestamp).await } };
+        let found = timeout_at(deadline, search).await.map_err(|_| ErrorCode::RequestTimedOut)?;
+        found.map_err(|failure| self.account.failed(partition, None, failure))
+    }
+
+    /// As `Log::read_verified`, for an offset below the local start.
+    pub(crate) async fn read_verified(&self, partition: &Partition, offset: i64, max_bytes: usize) -> Result<Bytes, ErrorCode> {
+        Ok(self.read(partition, offset, max_bytes, FetchIsolation::HighWatermark, false).await?.records)
+    }
+
+    /// Returns the job for a place, and whether it is new. Starts one only if `max_bytes` is above 0
+    /// and the limits allow it.
+    fn job(self: &Arc<Self>, partition: &Arc<Partition>, place: Place, max_bytes: usize) -> Option<(Arc<Job>, bool)> {
+        let mut jobs = self.jobs.lock();
+        if let Some(job) = jobs.get(&place) {
+            return Some((Arc::clone(job), false));
+        }
+        if max_bytes == 0 || jobs.len() >= MAX_JOBS || self.account.is_over_quota(&self.config.current()) {
+            return None;
+        }
+        let job = Job {
+            place,
+            max_bytes,
+            begun: Instant::now(),
+            requests: AtomicUsize::new(0),
+            outcome: OnceLock::new(),
+            waiters: Arc::default(),
+            collected: Notify::new(),
+        };
+        let job = Arc::clone(jobs.entry(place).or_insert(Arc::new(job)));
+        drop(jobs);
+        tokio::spawn(boxed(Arc::clone(self).run(Arc::clone(partition), Arc::clone(&job))));
+        Some((job, true))
+    }
+
+    async fn run(self: Arc<Self>, partition: Arc<Partition>, job: Arc<Job>) {
+        let isolation = if job.place.is_committed { FetchIsolation::TransactionCommitted } else { FetchIsolation::HighWatermark };
+        let outcome = self.read(&partition, job.place.offset, job.max_bytes, isolation, job.place.skips_cache).await;
+        // A broker that has stopped must not stay in memory for records that nobody collects.
+        let reads = Arc::downgrade(&self);
+        drop((self, partition));
+        let outcome = job.outcome.get_or_init(|| outcome);
+        job.waiters.wake_all();
+        let ended = Instant::now();
+        if matches!(outcome, Err(ErrorCode::KafkaStorageError)) {
+            sleep(PAUSE).await;
+        }
+        // A result that is kept is a cache too.
+        let may_stay = outcome.is_ok() && !job.place.skips_cache;
+        let is_kept = || may_stay && ended.elapsed() < KEPT_FOR && reads.upgrade().is_some_and(|reads| reads.has_room());
+        while timeout(PAUSE, job.collected.notified()).await.is_err() && is_kept() {}
+        if let Some(reads) = reads.upgrade() {
+            reads.jobs.lock().remove(&job.place);
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        self.used_bytes() < BUDGET_BYTES / 2 && self.jobs.lock().len() < MAX_JOBS / 2
+    }
+
+    /// Reads in its turn and within the budget, and counts the result.
+    async fn read(
+        &self,
+        partition: &Partition,
+        offset: i64,
+        max_bytes: usize,
+        isolation: FetchIsolation,
+        skips_cache: bool,
+    ) -> Result<Read, ErrorCode> {
+        let (mut tiers, begun) = (Tiers::new(&self.tier, partition)?, Instant::now());
+        tiers.skips_cache = skips_cache;
+        self.follow_config();
+        let mut awaited = "a turn and memory, which other reads and their consumers hold";
+        let reading = async {
+            let _turn = self.turns.acquire().await;
+            let mut reserved = self.reserve(max_bytes).await;
+            awaited = "the store";
+            let read = tiers.read(offset, max_bytes, isolation).await?;
+            let enough = reserved.split(read.records.len());
+            // Two reads that waited for more memory while they held some could block each other.
+            drop(reserved);
+            let memory = match enough {
+                Some(memory) => memory,
+                None => self.reserve(read.records.len()).await,
+            };
+            Ok(Read { records: Bytes::from_owner(Charged { records: read.records, _memory: memory }), aborted: read.aborted })
+        };
+        let read = timeout(READ_LIMIT, reading).await;
+        match read.unwrap_or_else(|_| Err(Failure::Store(format!("the read has waited {} s for {awaited}", READ_LIMIT.as_secs())))) {
+            Ok(read) => {
+                self.account.fetched(partition, offset, read.records.len(), begun.elapsed());
+                Ok(read)
+            }
+            // Retention has overtaken the read. The log itself tells the next request.
+            Err(_) if tiers.is_deleted(offset) => Err(ErrorCode::ReplicaNotAvailable),
+            Err(failure) => Err(self.account.failed(partition, Some(offset), failure)),
+        }
+    }
+
+    async fn reserve(&self, bytes: usize) -> OwnedSemaphorePermit {
+        Arc::clone(&self.memory).acquire_many_owned(bytes.min(BUDGET_BYTES) as u32).await.expect("the semaphore is never closed")
+    }
+
+    /// A read needs no thread, so as many run at once as Kafka runs and queues together.
+    fn follow_config(&self) {
+        let config = self.config.current();
+        let wanted = config.long("remote.log.reader.threads") + config.long("remote.log.reader.max.pending.tasks");
+        let (wanted, mut count) = (wanted.clamp(1, MAX_JOBS as i64) as usize, self.turn_count.lock());
+        if wanted > *count {
+            self.turns.add_permits(wanted - *count);
+            *count = wanted;
+        } else {
+            *count -= self.turns.forget_permits(*count - wanted);
+        }
+    }
+}

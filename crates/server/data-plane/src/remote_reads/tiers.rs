@@ -1,0 +1,315 @@
+//! Reads and searches a replica's remote segments and its disk as one log. Sources:
+//! `RemoteLogManager.read`, `collectAbortedTransactions`, `findOffsetByTimestamp`.
+//!
+//! The local start rises at any time. So each walk looks at it again after it has read the disk, and
+//! goes back to the bucket for the segments that have left the disk meanwhile.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_log::storage::errors::{ReadError, StorageError};
+use ottla_log::storage::log::{AbortedTransaction, FetchIsolation, Log, MAX_TIMESTAMP, TimestampAndOffset};
+use ottla_replication::partition::Partition;
+use ottla_tiered_storage::list::Span;
+use ottla_tiered_storage::{AbortedTxn, OpenTxn, RemoteError, RemoteStorage, is_abort_marker};
+use ottla_tiering::Tier;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+/// The search for a marker reads this much at a time.
+const SEARCH_BYTES: usize = 256 << 10;
+
+/// Whole batches.
+pub(super) struct Read {
+    pub(super) records: Bytes,
+    /// Empty unless the reader wants only committed records.
+    pub(super) aborted: Vec<AbortedTransaction>,
+}
+
+pub(super) enum Failure {
+    /// The list of segments is not loaded, or the disk has failed. Their owners report that.
+    Replica(ErrorCode),
+    /// The store or the list lacks something, for this reason.
+    Store(String),
+}
+
+impl From<ErrorCode> for Failure {
+    fn from(code: ErrorCode) -> Failure {
+        Failure::Replica(code)
+    }
+}
+
+/// Adds the offsets of the segment, which an operator needs to give its records up.
+fn of_segment(span: &Span) -> impl FnOnce(RemoteError) -> Failure {
+    move |error| Failure::Store(format!("{error} (the segment of the offsets {} to {})", span.segment.start_offset, span.end_offset))
+}
+
+/// Adds an abort whose marker comes after the read, in place of an entry that has it begin too late.
+fn add_open(found: &mut Vec<AbortedTransaction>, txn: AbortedTransaction) {
+    found.retain(|other| other.producer_id != txn.producer_id || other.first_offset < txn.first_offset);
+    found.push(txn);
+}
+
+pub(super) struct Tiers<'a> {
+    tier: &'a Tier,
+    storage: &'a RemoteStorage,
+    partition: &'a Partition,
+    log: Arc<Log>,
+    /// Whether batches must come from the bucket itself.
+    pub(super) skips_cache: bool,
+}
+
+impl<'a> Tiers<'a> {
+    pub(super) fn new(tier: &'a Tier, partition: &'a Partition) -> Result<Tiers<'a>, ErrorCode> {
+        Ok(Tiers { tier, storage: tier.storage(), partition, log: partition.log()?, skips_cache: false })
+    }
+
+    pub(super) fn is_deleted(&self, offset: i64) -> bool {
+        offset < self.log.log_start_offset()
+    }
+
+    /// Returns batches from the one that holds `offset` on: at least one, and else at most `max_bytes`.
+    pub(super) async fn read(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Read, Failure> {
+        let (records, span) = self.batches(offset, max_bytes, isolation).await?;
+        let in_transaction = || Batches::new(&records).map_while(Result::ok).filter(|batch| batch.header().is_transactional());
+        let is_committed = isolation == FetchIsolation::TransactionCommitted;
+        let Some(to) = is_committed.then(|| in_transaction().last().map(|batch| batch.header().next_offset())).flatten() else {
+            return Ok(Read { records, aborted: Vec::new() });
+        };
+        let mut aborted = self.aborted(span.as_ref().map_or(offset, |span| span.start_offset), to).await?;
+        if let Some(span) = span {
+            self.add_forgotten(&span, &records, to, &mut aborted).await?;
+        }
+        Ok(Read { records, aborted })
+    }
+
+    /// Returns the batches of a read, and their span unless they are from the disk.
+    async fn batches(&self, mut offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<(Bytes, Option<Span>), Failure> {
+        let is_committed = isolation == FetchIsolation::TransactionCommitted;
+        let end = if is_committed { self.log.last_stable_offset() } else { self.log.high_watermark() };
+        loop {
+            if offset >= end {
+                return Ok((Bytes::new(), None));
+            }
+            if offset >= self.log.local_log_start_offset() {
+                let records = self.log.read_verified_up_to(offset, max_bytes, isolation).map_err(|error| match error {
+                    ReadError::Storage(error) => self.disk_failed(&error),
+                    ReadError::OffsetOutOfRange { .. } => ErrorCode::ReplicaNotAvailable.into(),
+                })?;
+                return Ok((records, None));
+            }
+            let span = self.span_at(offset)?;
+            let next = span.end_offset + 1;
+            let read = if self.skips_cache {
+                self.storage.read_uncached(&span.segment, offset, end.min(next), max_bytes).await
+            } else {
+                self.storage.read(&span.segment, offset, end.min(next), max_bytes, true).await
+            };
+            match read.map_err(of_segment(&span))? {
+                Some(batches) if !batches.records.is_empty() => {
+                    if batches.is_near_end
+                        && next < self.log.local_log_start_offset()
+                        && let Ok(following) = self.span_at(next)
+                    {
+                        self.storage.prefetch(&following.segment);
+                    }
+                    return Ok((batches.records, Some(span)));
+                }
+                // Compaction removed the rest of the segment before the topic was tiered.
+                _ => offset = next,
+            }
+        }
+    }
+
+    /// Adds the aborts before `to` that the span's manifest has and later indexes lack. A replica that
+    /// has lost its producer snapshots cannot index where a transaction began in the store.
+    async fn add_forgotten(&self, span: &Span, records: &[u8], to: i64, found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
+        let Some(listed) = self.storage.aborted_txns(&span.segment).await.map_err(of_segment(span))? else {
+            return self.add_by_markers(span, records, found).await;
+        };
+        for txn in &listed[listed.partition_point(|txn| txn.last_offset <= span.end_offset)..] {
+            let known = AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
+            if txn.first_offset < to && !found.contains(&known) && self.is_aborted_here(span, txn).await? {
+                add_open(found, known);
+            }
+        }
+        Ok(())
+    }
+
+    /// The same for a segment without a manifest of ours. Its producer snapshot says which transactions
+    /// of `records` are open at its end, and their markers decide.
+    async fn add_by_markers(&self, span: &Span, records: &[u8], found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
+        let open = self.storage.open_after(&span.segment).await.map_err(of_segment(span))?;
+        for txn in &open {
+            let known = AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
+            let is_read = Batches::new(records).map_while(Result::ok).any(|batch| {
+                let header = batch.header();
+                header.producer_id == txn.producer_id && header.base_offset >= txn.first_offset && header.record_count > 0
+            });
+            if is_read && !found.contains(&known) && self.ends_in_abort(span, &open, txn).await? {
+                add_open(found, known);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads on from `span` to the marker of `txn`, and notes those of the other `open` ones on the way.
+    async fn ends_in_abort(&self, span: &Span, open: &[OpenTxn], txn: &OpenTxn) -> Result<bool, Failure> {
+        let mut search = self.tier.marker_searches.resume(span.segment.id, &self.log, span.end_offset + 1);
+        loop {
+            if let Some(&aborts) = search.aborts.get(&txn.producer_id) {
+                return Ok(aborts);
+            }
+            let from = search.next_offset;
+            let (records, _) = self.batches(from, SEARCH_BYTES, FetchIsolation::HighWatermark).await?;
+            for batch in Batches::new(&records).map_while(Result::ok) {
+                let header = batch.header();
+                if header.is_control() && open.iter().any(|it| it.producer_id == header.producer_id) {
+                    search.aborts.entry(header.producer_id).or_insert_with(|| is_abort_marker(batch.bytes()));
+                }
+                (search.next_offset, search.epoch) = (header.next_offset(), Some(header.partition_leader_epoch));
+            }
+            if search.next_offset == from {
+                let (id, offset) = (txn.producer_id, txn.first_offset);
+                return Err(Failure::Store(format!("the transaction of producer {id} at offset {offset} has no marker yet")));
+            }
+            self.tier.marker_searches.keep(span.segment.id, &search);
+            tokio::task::consume_budget().await;
+        }
+    }
+
+    /// Returns whether this log too aborts a transaction that is open after `span`. Its history can
+    /// leave the uploader's with a new epoch, and the producer's next marker from there on decides.
+    async fn is_aborted_here(&self, span: &Span, txn: &AbortedTxn) -> Result<bool, Failure> {
+        let epoch_end = self.log.epoch_of(span.end_offset).and_then(|epoch| self.log.end_offset_for_epoch(epoch));
+        let mut offset = epoch_end.map_or(span.end_offset + 1, |(_, end)| end.min(txn.last_offset));
+        while offset <= txn.last_offset {
+            let (records, _) = self.batches(offset, SEARCH_BYTES, FetchIsolation::HighWatermark).await?;
+            let batches = || Batches::new(&records).map_while(Result::ok);
+            if let Some(marker) = batches().find(|batch| batch.header().is_control() && batch.header().producer_id == txn.producer_id) {
+                return Ok(is_abort_marker(marker.bytes()));
+            }
+            let Some(last) = batches().last() else { break };
+            offset = last.header().next_offset();
+        }
+        // A replica that has not seen the marker yet must not show the records.
+        if offset <= txn.last_offset { Err(ErrorCode::ReplicaNotAvailable.into()) } else { Ok(false) }
+    }
+
+    /// Returns the aborted transactions that overlap `from..to`. A manifest may list them too, but
+    /// after an unclean election or a restore only the markers of this replica's history count.
+    async fn aborted(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, Failure> {
+        let (mut found, mut at) = (Vec::new(), from);
+        loop {
+            while let Some(span) = self.next_span(&mut at, |_, txn_index_empty| !txn_index_empty)? {
+                let index = self.storage.txn_index(&span.segment).await.map_err(of_segment(&span))?;
+                let first = index.partition_point(|txn| txn.last_offset < span.start_offset);
+                for txn in index[first..].iter().take_while(|txn| txn.last_offset <= span.end_offset) {
+                    if txn.first_offset < to {
+                        found.push(AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset });
+                    }
+                    if txn.last_stable_offset >= to {
+                        return Ok(found);
+                    }
+                }
+            }
+            let local = self.log.aborted_transactions(at, to).map_err(|error| self.disk_failed(&error))?;
+            if self.log.local_log_start_offset() <= at {
+                found.extend(local);
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Returns the first record whose timestamp is at least `timestamp`.
+    pub(super) async fn first_since(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, Failure> {
+        let mut at = self.log.log_start_offset();
+        loop {
+            while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= timestamp)? {
+                if let Some(found) = self.find_in(&span, timestamp).await? {
+                    return Ok(Some(found));
+                }
+            }
+            let local = self.log.offset_for_timestamp(timestamp).map_err(|error| self.disk_failed(&error))?;
+            if self.log.local_log_start_offset() <= at {
+                return Ok(local);
+            }
+        }
+    }
+
+    /// Returns the first record with the largest timestamp. Differs: Kafka looks only at the disk.
+    pub(super) async fn latest_record(&self) -> Result<Option<TimestampAndOffset>, Failure> {
+        // The disk comes first here, so a segment that leaves it meanwhile is seen twice.
+        let mut best = self.log.offset_for_timestamp(MAX_TIMESTAMP).map_err(|error| self.disk_failed(&error))?;
+        let rank = |timestamp: i64, offset: i64| (timestamp, std::cmp::Reverse(offset));
+        let (least, mut at, mut candidates) = (best.map_or(0, |best| best.timestamp), self.log.log_start_offset(), Vec::new());
+        while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= least)? {
+            candidates.push((span.segment.max_timestamp_ms, span.start_offset));
+            tokio::task::consume_budget().await;
+        }
+        candidates.sort_unstable_by_key(|&(timestamp, offset)| rank(timestamp, offset));
+        while let Some((timestamp, offset)) = candidates.pop()
+            && best.is_none_or(|best| rank(timestamp, offset) > rank(best.timestamp, best.offset))
+        {
+            let found = self.latest_in(&self.span_at(offset)?).await?;
+            best = best.into_iter().chain(found).max_by_key(|it| rank(it.timestamp, it.offset));
+        }
+        Ok(best)
+    }
+
+    /// The segment's latest record may lie outside the span. Then this halves the range of times.
+    async fn latest_in(&self, span: &Span) -> Result<Option<TimestampAndOffset>, Failure> {
+        let (mut low, mut high, mut best) = (0_i64, span.segment.max_timestamp_ms, None);
+        let mut probe = high;
+        while low <= high {
+            match self.find_in(span, probe).await? {
+                Some(found) if found.timestamp >= high => return Ok(Some(found)),
+                Some(found) => (low, best) = (found.timestamp + 1, Some(found)),
+                None => high = probe - 1,
+            }
+            probe = low.midpoint(high);
+        }
+        Ok(best)
+    }
+
+    async fn find_in(&self, span: &Span, timestamp: i64) -> Result<Option<TimestampAndOffset>, Failure> {
+        let found = self.storage.find_by_timestamp(&span.segment, timestamp, span.start_offset).await.map_err(of_segment(span))?;
+        let found = found.filter(|found| found.offset <= span.end_offset);
+        Ok(found.map(|found| TimestampAndOffset { timestamp: found.timestamp_ms, offset: found.offset, leader_epoch: found.leader_epoch }))
+    }
+
+    /// Returns the part of a segment that begins at `offset`.
+    fn span_at(&self, offset: i64) -> Result<Span, Failure> {
+        match self.tier.span(self.partition, offset)? {
+            Some(span) if span.start_offset <= offset => Ok(Span { start_offset: offset, ..span }),
+            _ if self.is_deleted(offset) => Err(ErrorCode::ReplicaNotAvailable.into()),
+            next => {
+                let last = next.map_or(self.log.local_log_start_offset(), |next| next.start_offset) - 1;
+                Err(Failure::Store(format!("__remote_log_metadata lists no segment for the offsets {offset} to {last}")))
+            }
+        }
+    }
+
+    /// Returns the next span from `at` on whose largest timestamp and lack of a transaction index are
+    /// `wanted`, and moves `at` behind it. If the disk begins before one, moves `at` onto the disk.
+    fn next_span(&self, at: &mut i64, mut wanted: impl FnMut(i64, bool) -> bool) -> Result<Option<Span>, Failure> {
+        let (from, local_start) = (*at, self.log.local_log_start_offset());
+        if from >= local_start {
+            return Ok(None);
+        }
+        let span = self.tier.find_span(self.partition, from, &mut wanted)?;
+        // The lookup of a hole says where it ends, unless it was filled meanwhile.
+        let span = span.map_err(|hole| self.span_at(hole).err().unwrap_or(ErrorCode::ReplicaNotAvailable.into()))?;
+        let span = span.filter(|span| span.start_offset < local_start);
+        // The list leaves out what retention has just passed, and a marker there would be missed.
+        if self.is_deleted(from) {
+            return Err(ErrorCode::ReplicaNotAvailable.into());
+        }
+        *at = span.as_ref().map_or(local_start, |span| span.end_offset + 1);
+        Ok(span.map(|span| Span { start_offset: span.start_offset.max(from), ..span }))
+    }
+
+    fn disk_failed(&self, error: &StorageError) -> Failure {
+        self.partition.read_error_code(error).into()
+    }
+}

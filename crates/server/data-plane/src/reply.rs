@@ -1,0 +1,109 @@
+//! The possible results of a handler, and how they are sent to the client.
+
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message};
+use ottla_wire::protocol::frame::{self, Frame};
+
+/// What a connection does after a request.
+#[derive(Debug)]
+pub enum Reply {
+    Frame(Frame),
+    /// Sends nothing, because the client expects no response (Produce with `acks=0`).
+    Nothing,
+    /// Closes the connection, because this is the only way to tell this client that there was an
+    /// error. The text is for the log.
+    Close(String),
+}
+
+/// Why a request got no reply.
+#[derive(Debug, thiserror::Error)]
+pub enum DispatchError {
+    #[error("{bytes} bytes are too short for a request")]
+    Short { bytes: usize },
+    #[error("unknown API key {key} (version {version})")]
+    UnknownKey { key: i16, version: i16 },
+    #[error("{} version {version} is not served", name(*key))]
+    UnsupportedVersion { key: ApiKey, version: i16 },
+    #[error("malformed {} request, version {version}: {source}", name(*key))]
+    Malformed { key: ApiKey, version: i16, source: DecodeError },
+    #[error("malformed request header: {0}")]
+    MalformedHeader(DecodeError),
+    #[error("a response to {} version {version} could not be encoded: {source}", name(*key))]
+    Unencodable { key: ApiKey, version: i16, source: EncodeError },
+}
+
+/// Names a request in a message.
+fn name(key: ApiKey) -> &'static str {
+    if key == ApiKey::LATER { "Envelope (or an API newer than Kafka 4.3)" } else { key.name() }
+}
+
+/// What a handler may return: a response, or a decision about the connection.
+pub trait IntoReply {
+    fn into_reply(self, ctx: &RequestContext) -> Result<Reply, DispatchError>;
+
+    /// Returns whether the client gets a response.
+    fn has_response(&self) -> bool;
+
+    /// Sets the throttle time in the response.
+    fn set_throttle_time_ms(&mut self, throttle_ms: u32);
+
+    /// Calls `visit` with every error code of the response.
+    fn visit_error_codes(&self, visit: &mut dyn FnMut(i16));
+}
+
+impl<M: Message> IntoReply for M {
+    fn into_reply(self, ctx: &RequestContext) -> Result<Reply, DispatchError> {
+        frame::encode_response(ctx.correlation_id, ctx.api_key, &self, ctx.api_version)
+            .map(Reply::Frame)
+            .map_err(|source| DispatchError::Unencodable { key: ctx.api_key, version: ctx.api_version, source })
+    }
+
+    fn has_response(&self) -> bool {
+        true
+    }
+
+    fn set_throttle_time_ms(&mut self, throttle_ms: u32) {
+        // The active controller may have set a longer time, if it is another node.
+        let throttle_ms = i32::try_from(throttle_ms).unwrap_or(i32::MAX).max(self.throttle_time_ms());
+        Message::set_throttle_time_ms(self, throttle_ms);
+    }
+
+    fn visit_error_codes(&self, visit: &mut dyn FnMut(i16)) {
+        self.each_error_code(visit);
+    }
+}
+
+/// A response, or the decision to send none.
+#[derive(Debug)]
+pub(crate) enum Answer<M> {
+    Response(M),
+    Nothing,
+    Close(String),
+}
+
+impl<M: Message> IntoReply for Answer<M> {
+    fn into_reply(self, ctx: &RequestContext) -> Result<Reply, DispatchError> {
+        match self {
+            Answer::Response(response) => response.into_reply(ctx),
+            Answer::Nothing => Ok(Reply::Nothing),
+            Answer::Close(reason) => Ok(Reply::Close(reason)),
+        }
+    }
+
+    fn has_response(&self) -> bool {
+        matches!(self, Answer::Response(_))
+    }
+
+    fn set_throttle_time_ms(&mut self, throttle_ms: u32) {
+        if let Answer::Response(response) = self {
+            IntoReply::set_throttle_time_ms(response, throttle_ms);
+        }
+    }
+
+    fn visit_error_codes(&self, visit: &mut dyn FnMut(i16)) {
+        if let Answer::Response(response) = self {
+            response.each_error_code(visit);
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Keeps the order of an idempotent producer whose batch must be retried because of the registry.
+//!
+//! The log takes any sequence number from a producer that it does not know yet. Without this, the
+//! second batch of a new producer could overtake the first.
+
+use std::collections::HashMap;
+
+use ottla_wire::internal::sync::Mutex;
+
+/// With more producers than this, a topic forgets them all.
+const MAX_PRODUCERS: usize = 10_000;
+
+/// Where a batch belongs among those of its producer.
+#[derive(Clone, Copy)]
+pub(super) struct Place {
+    pub(super) partition: i32,
+    /// Under another leader the producer may have gone on.
+    pub(super) leader_epoch: i32,
+    pub(super) producer_id: i64,
+    pub(super) producer_epoch: i16,
+    pub(super) base_sequence: i32,
+}
+
+impl Place {
+    fn producer(&self) -> (i32, i64) {
+        (self.partition, self.producer_id)
+    }
+
+    fn comes_after(&self, other: &Place) -> bool {
+        // Sequence numbers begin again after `i32::MAX`.
+        let distance = self.base_sequence.wrapping_sub(other.base_sequence) & i32::MAX;
+        (self.leader_epoch, self.producer_epoch) == (other.leader_epoch, other.producer_epoch) && (1..i32::MAX / 2).contains(&distance)
+    }
+}
+
+/// The batch that each producer of a topic has yet to retry.
+#[derive(Default)]
+pub(super) struct Deferred(Mutex<HashMap<(i32, i64), Place>>);
+
+impl Deferred {
+    /// Returns whether a batch would overtake one that was deferred.
+    pub(super) fn is_early(&self, place: &Place) -> bool {
+        self.0.lock().get(&place.producer()).is_some_and(|deferred| place.comes_after(deferred))
+    }
+
+    /// Notes the outcome for a batch that was not early.
+    pub(super) fn note(&self, place: Place, is_deferred: bool) {
+        let mut places = self.0.lock();
+        if is_deferred {
+            if places.len() == MAX_PRODUCERS {
+                places.clear();
+            }
+            places.insert(place.producer(), place);
+        } else if !places.is_empty() {
+            places.remove(&place.producer());
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+}

@@ -1,0 +1,190 @@
+//! Checks a producer's batch for a topic that validates schemas, before it is appended.
+//!
+//! Invariant: the request waits here, so the next one of its connection has not begun.
+//! Invariant: a batch that the log inflates in one piece is inflated once for both.
+
+use std::fmt::Display;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ottla_control_plane::schema_validation::registry::{self, complain};
+use ottla_control_plane::schema_validation::validator::{Attempt, TopicValidator, Verdict};
+use ottla_controller::schema_validation::Rules;
+use ottla_log::internal::validation::{MAX_RECORD_ERRORS, decompression_limits, invalid_records};
+use ottla_log::storage::errors::{AppendError, RecordError};
+use ottla_log::storage::inflate::Content;
+use ottla_replication::append_queue::AppendQueue;
+use ottla_replication::partition::Partition;
+use ottla_replication::partition::succession::LeaderPatience;
+use ottla_server_common::request_context::Waited;
+use ottla_wire::protocol::batch::{BatchError, BatchView};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::time::{Instant, timeout};
+
+use super::deferred::{Deferred, Place};
+
+/// How long a request waits for the registry, for all its partitions together.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// After a check that took this long, other requests have their turn.
+const LONG_CHECK: Duration = Duration::from_millis(1);
+/// What a producer gets if the registry cannot be asked. All clients retry after it without fetching
+/// the metadata, and know that nothing was written.
+pub(crate) const TRY_AGAIN: ErrorCode = ErrorCode::NotEnoughReplicas;
+
+/// Why a batch may not be appended.
+pub(crate) enum Rejection {
+    Records(AppendError),
+    /// With a text for the producer, if the code does not say enough.
+    Batch(ErrorCode, Option<String>),
+}
+
+impl From<ErrorCode> for Rejection {
+    fn from(code: ErrorCode) -> Rejection {
+        Rejection::Batch(code, None)
+    }
+}
+
+impl From<BatchError> for Rejection {
+    fn from(error: BatchError) -> Rejection {
+        error.error_code().into()
+    }
+}
+
+/// A producer's batch, and where it is going.
+pub(crate) struct Produced<'a> {
+    /// The producer, as the log names it.
+    pub(crate) client: &'a (dyn Display + Sync),
+    /// How long its request has waited so far.
+    pub(crate) waited: &'a Waited,
+    pub(crate) patience: &'a LeaderPatience,
+    pub(crate) queue: &'a AppendQueue,
+    pub(crate) partition: &'a Partition,
+    pub(crate) batch: &'a BatchView<'a>,
+}
+
+/// A topic that validates schemas, or that did so and still has to keep an order.
+pub(crate) struct ValidatedTopic {
+    /// An error if another program has stored configs that this one cannot obey.
+    pub(super) rules: Result<Rules, String>,
+    validator: OnceLock<Box<dyn TopicValidator>>,
+    /// It outlasts a change of the rules.
+    deferred: Arc<Deferred>,
+    pub(super) invalid_records: AtomicU64,
+    pub(super) deferred_batches: AtomicU64,
+}
+
+impl ValidatedTopic {
+    pub(super) fn new(rules: Result<Rules, String>, previous: Option<&ValidatedTopic>) -> ValidatedTopic {
+        ValidatedTopic {
+            rules,
+            validator: OnceLock::new(),
+            deferred: previous.map(|previous| Arc::clone(&previous.deferred)).unwrap_or_default(),
+            invalid_records: AtomicU64::new(0),
+            deferred_batches: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn is_off(&self) -> bool {
+        self.rules.as_ref().is_ok_and(Rules::is_empty)
+    }
+
+    /// Returns whether no batch is being checked, under these rules or earlier ones, and none is deferred.
+    pub(super) fn is_idle(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) == 1 && Arc::strong_count(&self.deferred) == 1 && self.deferred.is_empty()
+    }
+
+    /// Returns what the check has learnt about the content of a valid batch.
+    pub(crate) async fn check(&self, produced: Produced<'_>) -> Result<Content, Rejection> {
+        let Produced { patience, partition, batch, .. } = produced;
+        if !partition.is_leader() {
+            partition.comes_to_lead(patience).await;
+        }
+        let (config, header) = (partition.leader_log(-1)?.config(), batch.header());
+        if header.size_bytes() > usize::try_from(config.max_message_bytes).unwrap_or(0) {
+            return Err(ErrorCode::MessageTooLarge.into());
+        }
+        let place = header.has_producer_id().then(|| Place {
+            partition: partition.topic_partition().partition,
+            leader_epoch: partition.leader_epoch(),
+            producer_id: header.producer_id,
+            producer_epoch: header.producer_epoch,
+            base_sequence: header.base_sequence,
+        });
+        if place.is_some_and(|place| self.deferred.is_early(&place)) {
+            // After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would give up its transaction.
+            return Err(self.defer(&produced, "an earlier batch of this producer waits for the schema registry"));
+        }
+        let limits = decompression_limits(&config);
+        let attempt = Attempt { arrived: Instant::now(), limits, max_errors: MAX_RECORD_ERRORS, is_brief: true, may_wait: true };
+        let outcome = if self.is_off() { Ok(Content::Unknown) } else { self.judge(&produced, attempt).await };
+        if let Some(place) = place {
+            self.deferred.note(place, matches!(outcome, Err(Rejection::Batch(TRY_AGAIN, _))));
+        }
+        if attempt.arrived.elapsed() >= LONG_CHECK {
+            tokio::task::yield_now().await;
+        }
+        outcome
+    }
+
+    async fn judge(&self, produced: &Produced<'_>, mut attempt: Attempt) -> Result<Content, Rejection> {
+        let &Produced { waited, queue, partition, batch, .. } = produced;
+        let validator = self.validator(&partition.topic_partition().topic).map_err(|reason| self.defer(produced, reason))?;
+        let mut content = Content::Unknown;
+        loop {
+            let verdict = if !attempt.is_brief {
+                queue.run_heavy(|| validator.check(batch, &attempt)).await
+            } else if batch.header().compression() == Ok(Compression::None) {
+                validator.check(batch, &attempt)
+            } else {
+                let mut verdict = Ok(Verdict::TooLong);
+                content = queue.inflate(batch, &mut |inflated| verdict = validator.check(inflated, &attempt));
+                verdict
+            };
+            // The log checks a valid batch anyway. Damage must not pass for a wrong schema.
+            if !matches!(verdict, Ok(Verdict::Valid | Verdict::TooLong)) {
+                batch.verify_crc()?;
+            }
+            match verdict? {
+                Verdict::Valid => return Ok(content),
+                Verdict::Invalid { count, errors } => return Err(self.refuse(produced, count, errors)),
+                Verdict::Unavailable(reason) => return Err(self.defer(produced, &reason)),
+                Verdict::TooLong if attempt.is_brief => attempt.is_brief = false,
+                Verdict::TooLong => {
+                    let advice = "Checking the batch against its schemas takes too long; send smaller batches";
+                    return Err(Rejection::Batch(ErrorCode::MessageTooLarge, Some(advice.to_owned())));
+                }
+                Verdict::Pending(lookups) => {
+                    let began = Instant::now();
+                    let _ = timeout(PATIENCE.saturating_sub(waited.duration()), lookups).await;
+                    waited.add(began.elapsed());
+                    attempt.may_wait = waited.duration() < PATIENCE;
+                }
+            }
+        }
+    }
+
+    fn validator(&self, topic: &str) -> Result<&dyn TopicValidator, &str> {
+        let (rules, registry) = (*self.rules.as_ref().map_err(String::as_str)?, registry::validator()?);
+        Ok(&**self.validator.get_or_init(|| registry.for_topic(topic, rules)))
+    }
+
+    /// The log has the reason too, because producers with `acks=0` or old versions are not told.
+    fn refuse(&self, produced: &Produced<'_>, count: usize, errors: Vec<(i32, String)>) -> Rejection {
+        self.invalid_records.fetch_add(count as u64, Ordering::Relaxed);
+        let (client, partition) = (produced.client, produced.partition.topic_partition());
+        if let Some((index, reason)) = errors.first() {
+            complain(&format!("refused a batch from {client} for {partition} because of its record {index}: {reason}"));
+        }
+        let errors = errors.into_iter().map(|(batch_index, message)| RecordError { batch_index, message });
+        Rejection::Records(invalid_records(count, errors.collect()))
+    }
+
+    fn defer(&self, produced: &Produced<'_>, reason: &str) -> Rejection {
+        self.deferred_batches.fetch_add(1, Ordering::Relaxed);
+        let (client, partition) = (produced.client, produced.partition.topic_partition());
+        complain(&format!("{client} must retry its batch for {partition}: {reason}"));
+        Rejection::Batch(TRY_AGAIN, Some(format!("Unable to validate the records against their schemas: {reason}")))
+    }
+}

@@ -1,0 +1,154 @@
+//! The records of a dead letter queue: their headers, and the copies of keys and values. Sources:
+//! `ShareGroupDLQStateManager.headers`, `ShareGroupDLQRecordFetcher`.
+//!
+//! Differs: a letter that should have a copy and has none says why, in one more header.
+
+use bytes::Bytes;
+use ottla_log::storage::log::Log;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, Batches, DecompressionLimits, RecordHeader};
+use ottla_wire::protocol::compression::Compression;
+
+use crate::share::in_flight::Cause;
+use crate::share::share_partition::DeadRecord;
+
+/// The bytes that are read, copied and sent at once, unless one batch or record is larger.
+pub(super) const CHUNK_BYTES: usize = 1 << 20;
+const NO_RECORD: &str = "the topic has no record at this offset";
+
+/// What a letter has of its record.
+pub(super) enum Content {
+    /// The group does not ask for copies.
+    HeadersOnly,
+    Copied {
+        key: Option<Bytes>,
+        value: Option<Bytes>,
+    },
+    /// Why there is no copy.
+    Uncopied(String),
+}
+
+pub(super) struct Letter {
+    pub(super) record: DeadRecord,
+    pub(super) content: Content,
+}
+
+impl Letter {
+    fn uncopied(record: DeadRecord, reason: &str) -> Letter {
+        Letter { record, content: Content::Uncopied(reason.to_owned()) }
+    }
+
+    fn headers(&self, group_id: &str, source: &TopicPartition) -> Vec<RecordHeader> {
+        let header = |key: &'static str, value: String| RecordHeader { key: key.into(), value: Some(value.into()) };
+        let message = match self.record.cause {
+            Cause::Rejected => "Offset rejected by client.",
+            Cause::DeliveryCountExceeded => "Offset delivery count exceeded the threshold.",
+        };
+        let mut headers = vec![
+            header("__dlq.errors.topic", source.topic.clone()),
+            header("__dlq.errors.partition", source.partition.to_string()),
+            header("__dlq.errors.offset", self.record.offset.to_string()),
+            header("__dlq.errors.group", group_id.to_owned()),
+            header("__dlq.errors.delivery.count", self.record.delivery_count.to_string()),
+            header("__dlq.errors.message", message.to_owned()),
+        ];
+        if let Content::Uncopied(reason) = &self.content {
+            headers.push(header("ottla.dlq.copy.error", reason.clone()));
+        }
+        headers
+    }
+}
+
+/// Returns a batch of the first letters that fit into `max_bytes`, at least one, and their number.
+pub(super) fn batch(
+    letters: &[Letter],
+    group_id: &str,
+    source: &TopicPartition,
+    now_ms: i64,
+    max_bytes: usize,
+) -> Result<(Bytes, usize), BatchError> {
+    let (mut builder, mut count) = (BatchBuilder::new(Compression::None), 0);
+    for letter in letters {
+        let (key, value) = match &letter.content {
+            Content::Copied { key, value } => (key.as_deref(), value.as_deref()),
+            Content::HeadersOnly | Content::Uncopied(_) => (None, None),
+        };
+        let headers = letter.headers(group_id, source);
+        if !builder.has_room_for(max_bytes.min(CHUNK_BYTES), now_ms, key, value, &headers) {
+            break;
+        }
+        builder.append(now_ms, key, value, &headers)?;
+        count += 1;
+    }
+    Ok((builder.finish()?, count))
+}
+
+/// Reads the log once, and returns letters with copies for the first of these sorted records, at
+/// least one. A record above `max_bytes` is not copied. `remote` has their batches if the disk does not.
+pub(super) fn copy(log: &Log, remote: Option<&Bytes>, records: &[DeadRecord], max_bytes: usize) -> Result<Vec<Letter>, String> {
+    let mut copier = Copier { records, letters: Vec::new(), copied_bytes: 0, max_bytes };
+    copier.skip_to(log.log_start_offset(), "the record was deleted from its topic");
+    let Some(first) = copier.wanted() else { return Ok(copier.letters) };
+    let bytes = match remote {
+        Some(bytes) => bytes.clone(),
+        None if first.offset < log.log_end_offset() => {
+            log.read_verified(first.offset, CHUNK_BYTES).map_err(|error| format!("offset {} cannot be read: {error}", first.offset))?
+        }
+        // An unclean election has shortened the log.
+        None => Bytes::new(),
+    };
+    if bytes.is_empty() {
+        copier.skip_to(i64::MAX, NO_RECORD);
+    }
+    for batch in Batches::new(&bytes).map_while(Result::ok) {
+        let (Some(wanted), header) = (copier.wanted(), batch.header()) else { break };
+        let end = header.last_offset().saturating_add(1);
+        if wanted.offset < end && !header.is_control() {
+            // The error `None` ends the visit, so that the rest of the batch is not inflated.
+            let visited = batch.visit_records::<Option<BatchError>>(DecompressionLimits::default(), |record| {
+                copier.offer(record.offset, record.key, record.value);
+                if copier.wanted().is_some() { Ok(()) } else { Err(None) }
+            });
+            if let Err(Some(error)) = visited {
+                copier.skip_to(end, &format!("the record cannot be read: {error}"));
+            }
+        }
+        copier.skip_to(end, NO_RECORD);
+    }
+    Ok(copier.letters)
+}
+
+/// Pairs dead records with those of a log, in the order of their offsets.
+struct Copier<'a> {
+    records: &'a [DeadRecord],
+    letters: Vec<Letter>,
+    copied_bytes: usize,
+    max_bytes: usize,
+}
+
+impl Copier<'_> {
+    /// Returns the next record without a letter, unless enough has been copied.
+    fn wanted(&self) -> Option<DeadRecord> {
+        self.records.get(self.letters.len()).copied().filter(|_| self.copied_bytes < CHUNK_BYTES)
+    }
+
+    /// Makes letters without copies for the records before `offset`.
+    fn skip_to(&mut self, offset: i64, reason: &str) {
+        while let Some(record) = self.wanted().filter(|record| record.offset < offset) {
+            self.letters.push(Letter::uncopied(record, reason));
+        }
+    }
+
+    fn offer(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) {
+        self.skip_to(offset, NO_RECORD);
+        let Some(record) = self.wanted().filter(|record| record.offset == offset) else { return };
+        let size_bytes = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
+        if size_bytes > self.max_bytes {
+            self.letters.push(Letter::uncopied(record, &format!("its {size_bytes} bytes exceed the queue's max.message.bytes")));
+        } else {
+            self.copied_bytes += size_bytes;
+            let content = Content::Copied { key: key.map(Bytes::copy_from_slice), value: value.map(Bytes::copy_from_slice) };
+            self.letters.push(Letter { record, content });
+        }
+    }
+}

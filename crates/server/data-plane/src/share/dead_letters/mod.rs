@@ -1,0 +1,107 @@
+//! Dead letter queues of share groups (KIP-1191). Source: `ShareGroupDLQStateManager`.
+//!
+//! A record that is rejected, or was delivered too often, becomes *archiving*. The [`writer`] makes
+//! a [`letter`] for it, appends that to the group's [`queue`], and then archives the record. Both
+//! states are persisted, so the next leader continues the work, and may repeat a letter.
+//!
+//! Invariant: while its group names a queue, an archiving record is archived only after all
+//! replicas in sync have its letter. Differs: Kafka archives it also if the queue fails.
+//!
+//! This file has the configs and counters of groups.
+
+mod letter;
+mod queue;
+pub mod writer;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, MutexGuard};
+
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_service::exposition::{Exposition, Labels};
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::Semaphore;
+
+/// So many partitions of one group write at once, so that a slow queue leaves turns for others.
+const TURNS_OF_A_GROUP: usize = 4;
+
+/// Returns whether the group's undeliverable records go to a queue.
+pub(super) fn is_enabled(image: &MetadataImage, group: &ConfigResource) -> bool {
+    queue_name(image, group).is_some() && image.features.level("share.version") >= 2
+}
+
+fn queue_name<'a>(image: &'a MetadataImage, group: &ConfigResource) -> Option<&'a str> {
+    image.configs.value(group, "errors.deadletterqueue.topic.name").map(str::trim).filter(|name| !name.is_empty())
+}
+
+fn is_true(image: &MetadataImage, resource: &ConfigResource, name: &str) -> bool {
+    image.configs.value(resource, name).is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+}
+
+/// What the partitions of one group have in common on this broker.
+struct Group {
+    turns: Semaphore,
+    records: AtomicU64,
+    uncopied_records: AtomicU64,
+    requests: AtomicU64,
+    failed_requests: AtomicU64,
+}
+
+/// The groups that name a queue and have had a dead letter on this broker.
+#[derive(Default)]
+pub(super) struct Groups(Mutex<BTreeMap<String, Arc<Group>>>);
+
+impl Groups {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Group>>> {
+        self.0.lock()
+    }
+
+    fn of(&self, group_id: &str) -> Arc<Group> {
+        Arc::clone(self.lock().entry(group_id.to_owned()).or_insert_with(|| {
+            let [records, uncopied_records, requests, failed_requests] = [0; 4].map(AtomicU64::new);
+            Arc::new(Group { turns: Semaphore::new(TURNS_OF_A_GROUP), records, uncopied_records, requests, failed_requests })
+        }))
+    }
+
+    /// Forgets groups without a queue, and warns of queues that the cluster's level turns off. Our
+    /// controller refuses those, but Apache's does not, and an operator may lower the level later.
+    pub(super) fn publish(&self, delta: &MetadataDelta, image: &MetadataImage) {
+        let check = |group: &ConfigResource| match queue_name(image, group) {
+            None => drop(self.lock().remove(&group.name)),
+            Some(_) if is_enabled(image, group) => {}
+            Some(queue) => tracing::error!(
+                "share group {} discards the records that it cannot deliver, because its dead letter queue {queue} needs \
+                 share.version 2; run kafka-features upgrade --feature share.version=2",
+                group.name
+            ),
+        };
+        let is_group = |resource: &&ConfigResource| resource.type_ == ConfigResourceType::Group;
+        let changed = delta.changed_configs();
+        changed.iter().filter(is_group).for_each(check);
+        if delta.features_changed() {
+            image.configs.iter().map(|(resource, _)| resource).filter(is_group).filter(|group| !changed.contains(*group)).for_each(check);
+        }
+    }
+
+    /// Writes the metrics. `waiting` has the number of archiving records of each group.
+    pub(super) fn metrics(&self, out: &mut Exposition, waiting: &BTreeMap<String, i64>) {
+        let groups = self.lock().clone();
+        if groups.is_empty() {
+            return;
+        }
+        let each = |counter: fn(&Group) -> &AtomicU64| {
+            groups.iter().map(move |(id, group)| (Labels::one("group", id), counter(group).load(Ordering::Relaxed) as f64))
+        };
+        let help = "Records that were written to a share group's dead letter queue.";
+        out.counter("kafka_server_sharegroupmetrics_deadletterqueuerecordcount", help, each(|group| &group.records));
+        let help = "Batches that were sent to a share group's dead letter queue.";
+        out.counter("kafka_server_sharegroupmetrics_deadletterqueuetotalproducerequests", help, each(|group| &group.requests));
+        let help = "Batches that a share group's dead letter queue did not acknowledge.";
+        out.counter("kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests", help, each(|group| &group.failed_requests));
+        let help = "Dead letters that lack the copy of their record.";
+        out.counter("ottla_share_dead_letters_uncopied", help, each(|group| &group.uncopied_records));
+        let waiting = groups.keys().map(|id| (Labels::one("group", id), waiting.get(id).copied().unwrap_or(0) as f64));
+        out.gauge("ottla_share_dead_letters_waiting", "Records that wait for a share group's dead letter queue.", waiting);
+    }
+}

@@ -1,0 +1,244 @@
+//! Moves archiving records to their queue, with one task for each share partition that has some.
+//! Source: `SharePartition.initiateDLQAndArchive`.
+//!
+//! Invariant: a task holds copies of records only during its turn. Records that wait are ranges of
+//! offsets in their share partition, which `share.partition.max.record.locks` limits.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_coordinator::share::ShareStateError;
+use ottla_coordinator::share::batches::delivery_state::ARCHIVING;
+use ottla_log::metadata::image::ConfigResource;
+use ottla_log::storage::log::Log;
+use ottla_server_common::complaints::Complaints;
+use ottla_server_common::tasks::boxed;
+use ottla_wire::internal::Backoff;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use super::letter::{self, Content, Letter};
+use super::queue::Queue;
+use super::{Group, is_true, queue_name};
+use crate::context::Broker;
+use crate::share::share_partition::DeadRecord;
+use crate::share::{Loaded, ShareError, State, Write, log_batches};
+
+/// So many share partitions write at once.
+const TURNS: usize = 16;
+const RECORDS_OF_A_TURN: usize = 1000;
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+/// The log does not get the first failures, because a new topic or a new leader causes a few.
+const QUIET_FAILURES: u32 = 3;
+/// How often the log gets the same reason again.
+const REMINDER_MS: u64 = 60_000;
+
+/// What the tasks of a broker share.
+struct Writer {
+    broker: Arc<Broker>,
+    turns: Semaphore,
+    uncopied: Complaints,
+}
+
+/// Starts a task for each share partition that asks for one. The tasks end with this future.
+pub async fn run(broker: Arc<Broker>) {
+    let writer = Arc::new(Writer { broker, turns: Semaphore::new(TURNS), uncopied: Complaints::default() });
+    let mut requests = writer.broker.shares.archiving_requests.lock().await;
+    let mut tasks = JoinSet::new();
+    while let Some(loaded) = requests.recv().await {
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(boxed(Arc::clone(&writer).drain(loaded)));
+    }
+}
+
+impl Writer {
+    /// Works until the share partition has no archiving records, or has ended.
+    async fn drain(self: Arc<Self>, loaded: Arc<Loaded>) {
+        let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
+        let (mut failures, mut told) = (0_u32, None::<(String, u64)>);
+        while continues(&loaded) {
+            let Err(reason) = self.take_turn(&loaded, failures > 0).await else {
+                if told.take().is_some() {
+                    tracing::info!("dead letters of share group {group_id} from {source} no longer wait");
+                }
+                failures = 0;
+                continue;
+            };
+            if !continues(&loaded) {
+                return;
+            }
+            let now_ms = self.broker.clock.monotonic_ms();
+            if failures >= QUIET_FAILURES && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + REMINDER_MS) {
+                tracing::error!("dead letters of share group {group_id} from {source} wait, and hold the group back: {reason}");
+                told = Some((reason, now_ms));
+            }
+            tokio::time::sleep(PAUSES.exact(failures)).await;
+            failures = failures.saturating_add(1);
+        }
+    }
+
+    /// Fails unless the coordinator still has the state that was loaded, and drops an outdated copy.
+    async fn check_not_reset(&self, loaded: &Arc<Loaded>) -> Result<(), String> {
+        let was_reset = self.was_reset(loaded).await.map_err(ShareError::from);
+        if !was_reset.map_err(|error| format!("its state cannot be read: {error}"))? {
+            return Ok(());
+        }
+        let (group_id, source, reason) = (&loaded.key.group_id, loaded.partition.topic_partition(), "its offsets were reset or deleted");
+        tracing::warn!("dead letters of share group {group_id} from {source} are dropped, because {reason}");
+        self.broker.shares.drop_loaded(loaded, ErrorCode::NotLeaderOrFollower.into());
+        Err(reason.to_owned())
+    }
+
+    /// Fencing cannot answer this. A partition that only waits writes nothing, and a group that is
+    /// deleted and created again counts its epochs anew.
+    async fn was_reset(&self, loaded: &Loaded) -> Result<bool, ShareStateError> {
+        let own = match &loaded.lock().state {
+            State::Active(partition) => partition.write_state(Vec::new()),
+            _ => return Ok(false),
+        };
+        // Only then have the writes of all its archiving records ended.
+        let is_abandoned = loaded.is_abandoned();
+        let differs = self.broker.shares.is_outdated(loaded).await?;
+        if differs || !is_abandoned {
+            return Ok(differs);
+        }
+        let stored = self.broker.share_persister.read(&loaded.key, own.leader_epoch).await?;
+        Ok(loaded.lock().dead_record_count() > 0 && stored.state_batches.iter().all(|batch| batch.delivery_state != ARCHIVING))
+    }
+
+    /// Archives some records, or returns why they must wait.
+    async fn take_turn(&self, loaded: &Arc<Loaded>, has_waited: bool) -> Result<(), String> {
+        if has_waited {
+            self.check_not_reset(loaded).await?;
+        }
+        let (broker, group_id) = (&self.broker, loaded.key.group_id.as_str());
+        // The replicas' image is the one that made the records archiving. The node's may be older.
+        let (image, resource) = (broker.replicas.image(), ConfigResource::group(group_id));
+        let Some(name) = queue_name(&image, &resource) else {
+            let records = self.dead_records(loaded);
+            let (count, source) = (records.len(), loaded.partition.topic_partition());
+            tracing::warn!("{count} dead letters of share group {group_id} from {source} are dropped, because it no longer names a queue");
+            return self.archive(loaded, &records).await;
+        };
+        let group = broker.shares.dead_letter_groups.of(group_id);
+        let queue = Queue::open(broker, name, loaded.key.partition).await?;
+        let _turns = (group.turns.acquire().await, self.turns.acquire().await);
+        let mut records = self.dead_records(loaded);
+        let log = loaded.partition.leader_log(-1).map_err(|code| format!("the records cannot be read: {}", code.name()))?;
+        let remote = self.read_remote(loaded, &log, &mut records).await?;
+        let mut letters = if is_true(&image, &resource, "errors.deadletterqueue.copy.record.enable") {
+            broker.append_queue.run_heavy(|| letter::copy(&log, remote.as_ref(), &records, queue.max_message_bytes)).await?
+        } else {
+            records.into_iter().map(|record| Letter { record, content: Content::HeadersOnly }).collect()
+        };
+        // Members acquire markers like records, and one that crashes never reports them as gaps.
+        let markers = broker.append_queue.run_heavy(|| {
+            let is_marker = |offset| match &remote {
+                Some(bytes) => {
+                    Batches::new(bytes).map_while(Result::ok).any(|it| it.header().is_control() && it.header().base_offset == offset)
+                }
+                None => log_batches::is_marker(&log, offset),
+            };
+            let uncopied = letters.iter().filter(|it| !matches!(it.content, Content::Copied { .. }));
+            uncopied.map(|it| it.record).filter(|it| is_marker(it.offset)).collect::<Vec<_>>()
+        });
+        let markers = markers.await;
+        drop(remote);
+        if !markers.is_empty() {
+            letters.retain(|it| markers.binary_search_by_key(&it.record.offset, |marker| marker.offset).is_err());
+            self.archive(loaded, &markers).await?;
+        }
+        self.send(loaded, &group, &queue, &mut letters).await
+    }
+
+    /// Returns the batches of the first records if only the bucket has them, and leaves the later records
+    /// to the next turn.
+    async fn read_remote(&self, loaded: &Loaded, log: &Log, records: &mut Vec<DeadRecord>) -> Result<Option<Bytes>, String> {
+        let remote = log.log_start_offset()..log.local_log_start_offset();
+        let first = records.iter().map(|record| record.offset).find(|offset| remote.contains(offset));
+        let (Some(reads), Some(first)) = (&self.broker.remote_reads, first) else { return Ok(None) };
+        let read = reads.read_verified(&loaded.partition, first, letter::CHUNK_BYTES).await;
+        let bytes = read.map_err(|code| format!("offset {first} cannot be read from the bucket: {}", code.name()))?;
+        let last = Batches::new(&bytes).map_while(Result::ok).last().map_or(first, |batch| batch.header().last_offset());
+        records.retain(|record| record.offset <= last);
+        Ok(Some(bytes))
+    }
+
+    /// Sends letters in their order. A refused batch is halved until the letter at fault is alone,
+    /// and that letter is then sent without its copy.
+    async fn send(&self, loaded: &Arc<Loaded>, group: &Group, queue: &Queue<'_>, mut letters: &mut [Letter]) -> Result<(), String> {
+        let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
+        let mut at_once = letters.len();
+        while !letters.is_empty() && matches!(loaded.lock().state, State::Active(_)) {
+            let (first, now_ms) = (&letters[..at_once.min(letters.len())], self.broker.clock.now_ms());
+            let (batch, count) =
+                letter::batch(first, group_id, source, now_ms, queue.max_message_bytes).map_err(|error| error.to_string())?;
+            group.requests.fetch_add(1, Ordering::Relaxed);
+            let Err(error) = queue.append(&self.broker, batch).await else {
+                self.written(loaded, group, &letters[..count]).await?;
+                letters = &mut letters[count..];
+                at_once = at_once.saturating_mul(2);
+                continue;
+            };
+            group.failed_requests.fetch_add(1, Ordering::Relaxed);
+            let is_refusal = matches!(error.code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord);
+            if !is_refusal || (count == 1 && !matches!(letters[0].content, Content::Copied { .. })) {
+                return Err(format!("writing to topic {} fails with {}: {error}", queue.name, error.code.name()));
+            }
+            if count == 1 {
+                letters[0].content = Content::Uncopied(format!("the queue refused the copy with {}", error.code.name()));
+            }
+            at_once = count.div_ceil(2);
+        }
+        Ok(())
+    }
+
+    /// Counts letters that the queue has, and archives their records.
+    async fn written(&self, loaded: &Arc<Loaded>, group: &Group, letters: &[Letter]) -> Result<(), String> {
+        group.records.fetch_add(letters.len() as u64, Ordering::Relaxed);
+        for letter in letters {
+            let Content::Uncopied(reason) = &letter.content else { continue };
+            group.uncopied_records.fetch_add(1, Ordering::Relaxed);
+            if self.uncopied.admit(self.broker.clock.monotonic_ms()).is_some() {
+                let (group_id, source, offset) = (&loaded.key.group_id, loaded.partition.topic_partition(), letter.record.offset);
+                tracing::warn!("the dead letter of share group {group_id} for offset {offset} of {source} has no copy: {reason}");
+            }
+        }
+        let records: Vec<DeadRecord> = letters.iter().map(|letter| letter.record).collect();
+        self.archive(loaded, &records).await
+    }
+
+    fn dead_records(&self, loaded: &Loaded) -> Vec<DeadRecord> {
+        let settings = self.broker.shares.settings(&loaded.key.group_id);
+        match &loaded.lock().state {
+            State::Active(partition) => partition.dead_records(&settings, RECORDS_OF_A_TURN),
+            _ => Vec::new(),
+        }
+    }
+
+    async fn archive(&self, loaded: &Arc<Loaded>, records: &[DeadRecord]) -> Result<(), String> {
+        if loaded.is_abandoned() {
+            // The write has the start offset of this copy, which would undo a reset.
+            self.check_not_reset(loaded).await?;
+        }
+        let mut inner = loaded.lock();
+        let State::Active(partition) = &mut inner.state else { return Ok(()) };
+        let state_batches = partition.archive_dead(records);
+        self.broker.shares.queue(loaded, &mut inner, Write { transition: None, state_batches, answer: None });
+        Ok(())
+    }
+}
+
+/// Returns whether there is more to do. If not, the next archiving record starts another task.
+fn continues(loaded: &Loaded) -> bool {
+    let mut inner = loaded.lock();
+    let has_more = inner.dead_record_count() > 0;
+    if !has_more {
+        inner.is_archiving = false;
+    }
+    has_more
+}

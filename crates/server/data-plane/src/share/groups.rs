@@ -1,0 +1,247 @@
+//! Share groups in this broker's group coordinator, and the steps that it takes together with the
+//! share coordinator. States are initialized before partitions are assigned, they change when an
+//! operator sets offsets, and they are deleted with the offsets and the groups. Source: the parts
+//! of `GroupCoordinatorService` for share groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_coordinator::group::modern::TopicPartitions;
+use ottla_coordinator::group::share::{OffsetDeletion, StateDeletion, StateInitialization};
+use ottla_coordinator::group::{GroupError, validate_share_group_heartbeat};
+use ottla_coordinator::runtime::Effects;
+use ottla_coordinator::share::{SharePartitionKey, ShareStateError};
+use ottla_server_common::request_context::RequestContext;
+use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::tasks::boxed;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponseTopic;
+use ottla_wire::protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
+use ottla_wire::protocol::messages::share_group_describe_response::DescribedGroup;
+use ottla_wire::protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
+
+use crate::context::Broker;
+use crate::coordinators::auto_topic_creation;
+use crate::coordinators::group::{GroupCoordinator, client};
+
+type StateErrors = BTreeMap<(Uuid, i32), ShareStateError>;
+
+fn group_error(error: ErrorCode) -> GroupError {
+    GroupError::new(error, error.message())
+}
+
+impl GroupCoordinator {
+    /// Returns the response, and the states that the share coordinator must initialize; see
+    /// [`initialize_in_background`].
+    pub async fn share_group_heartbeat(
+        &self,
+        ctx: &RequestContext,
+        request: ShareGroupHeartbeatRequest,
+    ) -> (ShareGroupHeartbeatResponse, Option<StateInitialization>) {
+        let failed = |error: GroupError| ShareGroupHeartbeatResponse {
+            error_code: error.error.code(),
+            error_message: Some(error.message),
+            ..ShareGroupHeartbeatResponse::default()
+        };
+        if let Err(error) = validate_share_group_heartbeat(&request) {
+            return (failed(error), None);
+        }
+        let client = client(ctx);
+        let partition = self.partition_for(&request.group_id);
+        let beat = self.runtime.write(partition, move |shard, now| Ok(shard.share_group_heartbeat(now, &client, request))).await;
+        beat.unwrap_or_else(|error| (failed(group_error(error)), None))
+    }
+
+    pub async fn describe_share_groups(&self, group_ids: Vec<String>) -> Vec<DescribedGroup> {
+        let described = side_by_side(group_ids, |group_id| async move {
+            let failed = |group_id: String, error: ErrorCode| DescribedGroup {
+                group_id,
+                error_code: error.code(),
+                error_message: Some(error.message().to_owned()),
+                ..DescribedGroup::default()
+            };
+            if group_id.is_empty() {
+                return failed(group_id, ErrorCode::InvalidGroupId);
+            }
+            let partition = self.partition_for(&group_id);
+            let id = group_id.clone();
+            let group = self.runtime.read_committed(partition, move |view| Some(view.committed.describe_share_group(&id))).await;
+            group.unwrap_or_else(|error| failed(group_id, error))
+        });
+        described.await
+    }
+
+    /// Returns the partitions for which a group has a state. A group that does not exist has none.
+    pub async fn initialized_share_partitions(&self, group_id: &str) -> Result<TopicPartitions, ErrorCode> {
+        let (partition, id) = (self.partition_for(group_id), group_id.to_owned());
+        let initialized = self.runtime.read_committed(partition, move |view| {
+            let state = view.committed.share_group(&id).ok().and_then(|group| group.state_partitions());
+            Some(state.map(|state| state.initialized_partitions()).unwrap_or_default())
+        });
+        initialized.await
+    }
+
+    async fn share_state_initialized(&self, group_id: String, partitions: TopicPartitions, succeeded: bool) -> Result<(), ErrorCode> {
+        let partition = self.partition_for(&group_id);
+        let written = self.runtime.write(partition, move |shard, _| {
+            let effects = match succeeded {
+                true => shard.share_state_initialized(&group_id, &partitions),
+                false => shard.share_state_not_initialized(&group_id, &partitions),
+            };
+            Ok(((), effects))
+        });
+        written.await
+    }
+
+    async fn alter_share_group_offsets(
+        &self,
+        request: AlterShareGroupOffsetsRequest,
+    ) -> Result<(Vec<AlterShareGroupOffsetsResponseTopic>, StateInitialization), GroupError> {
+        let partition = self.partition_for(&request.group_id);
+        let altered = self.runtime.write(partition, move |shard, now| {
+            Ok(match shard.alter_share_group_offsets(now, &request) {
+                Ok((answer, effects)) => (Ok(answer), effects),
+                Err(error) => (Err(error), Effects::default()),
+            })
+        });
+        altered.await.unwrap_or_else(|error| Err(group_error(error)))
+    }
+
+    async fn begin_share_offset_deletion(&self, request: DeleteShareGroupOffsetsRequest) -> Result<OffsetDeletion, GroupError> {
+        let partition = self.partition_for(&request.group_id);
+        let begun = self.runtime.write(partition, move |shard, _| {
+            Ok(match shard.begin_share_offset_deletion(&request) {
+                Ok((deletion, effects)) => (Ok(deletion), effects),
+                Err(error) => (Err(error), Effects::default()),
+            })
+        });
+        begun.await.unwrap_or_else(|error| Err(group_error(error)))
+    }
+
+    async fn complete_share_offset_deletion(&self, group_id: String, topics: BTreeSet<Uuid>) -> Result<(), ErrorCode> {
+        let partition = self.partition_for(&group_id);
+        self.runtime.write(partition, move |shard, _| Ok(((), shard.complete_share_offset_deletion(&group_id, &topics)))).await
+    }
+
+    async fn begin_share_group_deletion(&self, group_id: String) -> Result<Option<StateDeletion>, ErrorCode> {
+        let partition = self.partition_for(&group_id);
+        self.runtime.write(partition, move |shard, _| shard.begin_share_group_deletion(&group_id)).await
+    }
+}
+
+/// Asks the share coordinator to initialize states, and creates its topic if necessary. Returns the
+/// errors.
+async fn initialize(broker: &Arc<Broker>, initialization: &StateInitialization) -> StateErrors {
+    if !initialization.partitions.is_empty() && !broker.share_coordinator.topic_exists() {
+        auto_topic_creation::create(broker, None, &[topic_name::SHARE_GROUP_STATE]).await;
+    }
+    let errors = side_by_side(initialization.partitions.clone(), |(topic_id, partition, start_offset)| async move {
+        let key = SharePartitionKey { group_id: initialization.group_id.clone(), topic_id, partition };
+        let error = broker.share_persister.initialize(&key, initialization.state_epoch, start_offset).await.err()?;
+        tracing::warn!("the share group state of {key} could not be initialized: {error}");
+        Some(((topic_id, partition), error))
+    });
+    errors.await.into_iter().flatten().collect()
+}
+
+/// Asks the share coordinator to delete states. Returns the topics for which it could not delete
+/// all of them, with the reason.
+async fn forget(broker: &Arc<Broker>, deletion: &StateDeletion) -> BTreeMap<Uuid, ShareStateError> {
+    let mut keys = Vec::new();
+    for (&topic_id, partitions) in &deletion.partitions {
+        keys.extend(partitions.iter().map(|&partition| SharePartitionKey { group_id: deletion.group_id.clone(), topic_id, partition }));
+    }
+    let failures = side_by_side(keys, |key| async move {
+        let error = broker.share_persister.delete(&key).await.err()?;
+        tracing::warn!("the share group state of {key} could not be deleted: {error}");
+        Some((key.topic_id, error))
+    });
+    let mut errors = BTreeMap::new();
+    for (topic_id, error) in failures.await.into_iter().flatten() {
+        errors.entry(topic_id).or_insert(error);
+    }
+    errors
+}
+
+/// Initializes the states that a heartbeat asked for. The heartbeat does not wait for this; the
+/// member learns the result from its next ones.
+pub fn initialize_in_background(broker: &Arc<Broker>, initialization: StateInitialization) {
+    let broker = Arc::clone(broker);
+    tokio::spawn(boxed(async move {
+        let errors = initialize(&broker, &initialization).await;
+        let partitions = initialization.topic_partitions();
+        let group_id = initialization.group_id;
+        if let Err(error) = broker.groups.share_state_initialized(group_id.clone(), partitions, errors.is_empty()).await {
+            tracing::warn!(group = group_id, %error, "could not store the initialization of share partitions");
+        }
+    }));
+}
+
+/// Sets the offsets of a group that has no members.
+pub async fn alter_offsets(
+    broker: &Arc<Broker>,
+    request: AlterShareGroupOffsetsRequest,
+) -> Result<Vec<AlterShareGroupOffsetsResponseTopic>, GroupError> {
+    if request.group_id.is_empty() {
+        return Err(group_error(ErrorCode::InvalidGroupId));
+    }
+    let (mut topics, initialization) = broker.groups.alter_share_group_offsets(request).await?;
+    let errors = initialize(broker, &initialization).await;
+    if errors.is_empty() {
+        let partitions = initialization.topic_partitions();
+        broker.groups.share_state_initialized(initialization.group_id, partitions, true).await.map_err(group_error)?;
+        return Ok(topics);
+    }
+    for topic in &mut topics {
+        for partition in topic.partitions.iter_mut().filter(|partition| partition.error_code == 0) {
+            if let Some(error) = errors.get(&(topic.topic_id, partition.partition_index)) {
+                partition.error_code = error.code.code();
+                partition.error_message = Some(error.message.clone());
+            }
+        }
+    }
+    Ok(topics)
+}
+
+/// Deletes the offsets of topics from a group that has no members.
+pub async fn delete_offsets(
+    broker: &Arc<Broker>,
+    request: DeleteShareGroupOffsetsRequest,
+) -> Result<Vec<DeleteShareGroupOffsetsResponseTopic>, GroupError> {
+    if request.group_id.is_empty() {
+        return Err(group_error(ErrorCode::InvalidGroupId));
+    }
+    let OffsetDeletion { deletion, errors } = broker.groups.begin_share_offset_deletion(request).await?;
+    let Some(deletion) = deletion else { return Ok(errors) };
+    let failed = forget(broker, &deletion).await;
+    let image = broker.image();
+    let answer = |topic_id: Uuid, error: Option<ErrorCode>| DeleteShareGroupOffsetsResponseTopic {
+        topic_name: image.topics.topic_by_id(topic_id).map(|topic| topic.name.clone()).unwrap_or_default(),
+        topic_id,
+        error_code: error.unwrap_or(ErrorCode::None).code(),
+        error_message: error.map(|error| error.message().to_owned()),
+        ..Default::default()
+    };
+    let (left, gone): (Vec<Uuid>, Vec<Uuid>) = deletion.partitions.keys().partition(|id| failed.contains_key(id));
+    if !gone.is_empty() {
+        let completed = broker.groups.complete_share_offset_deletion(deletion.group_id, gone.iter().copied().collect()).await;
+        completed.map_err(group_error)?;
+    }
+    let answered = gone.into_iter().map(|id| answer(id, None));
+    let unanswered = left.into_iter().map(|id| answer(id, failed.get(&id).map(|error| error.code)));
+    Ok(answered.chain(errors).chain(unanswered).collect())
+}
+
+/// Deletes the states of a group from the share coordinator if it is a share group. This must
+/// happen before the group itself is deleted.
+pub async fn prepare_deletion(broker: &Arc<Broker>, group_id: &str) -> Result<(), ErrorCode> {
+    let Some(deletion) = broker.groups.begin_share_group_deletion(group_id.to_owned()).await? else { return Ok(()) };
+    match forget(broker, &deletion).await.into_values().next() {
+        Some(error) => Err(error.code),
+        None => Ok(()),
+    }
+}

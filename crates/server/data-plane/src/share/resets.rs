@@ -1,0 +1,82 @@
+//! Finds the share partitions whose group was reset or deleted after they were loaded.
+//!
+//! Nobody tells a leader of a reset. It normally has no copy then, because the group is empty, but a
+//! session can outlive its member. The coordinator fences that copy's next write. A copy that has
+//! delivered everything writes nothing, however, and would keep the records from new members.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_coordinator::share::batches::delivery_state::is_terminal;
+use ottla_coordinator::share::{ReadState, ShareStateError, WriteState};
+use ottla_server_common::tasks::boxed;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::{Inner, Loaded, SharePartitions, State, TopicIdPartition};
+
+/// How long a fetch waits for the coordinators. The checks go on after that.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// What the coordinator has from a copy. The copy's own start offset is often further on, because it
+/// moves only after a write.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Persisted {
+    /// The start offset that the coordinator has last confirmed.
+    start_offset: i64,
+    /// Whether that state has records whose delivery is complete. A reset leaves none.
+    has_completed: bool,
+    /// The start offset of the last write, which may be stored without a confirmation.
+    sent_start_offset: i64,
+}
+
+impl Persisted {
+    pub(super) fn read(read: &ReadState) -> Persisted {
+        let has_completed = read.state_batches.iter().any(|batch| is_terminal(batch.delivery_state));
+        Persisted { start_offset: read.start_offset, has_completed, sent_start_offset: read.start_offset }
+    }
+}
+
+impl SharePartitions {
+    /// Writes a state to the coordinator, and notes it for [`SharePartitions::is_outdated`].
+    pub(super) async fn persist(&self, loaded: &Loaded, state: &WriteState) -> Result<(), ShareStateError> {
+        let start_offset = state.start_offset;
+        loaded.lock().persisted.sent_start_offset = start_offset;
+        self.persister.write(&loaded.key, state).await?;
+        loaded.lock().persisted =
+            Persisted { start_offset, has_completed: state.delivery_complete_count > 0, sent_start_offset: start_offset };
+        Ok(())
+    }
+
+    /// Drops the outdated copies among the partitions that are new to a session.
+    pub(crate) async fn drop_outdated(self: &Arc<Self>, group_id: &str, partitions: &[TopicIdPartition]) {
+        let check = |loaded: Arc<Loaded>| {
+            let shares = Arc::clone(self);
+            self.tasks.spawn(boxed(async move {
+                if shares.is_outdated(&loaded).await == Ok(true) {
+                    shares.drop_loaded(&loaded, ErrorCode::NotLeaderOrFollower.into());
+                }
+            }))
+        };
+        let checks: Vec<_> = partitions.iter().filter_map(|&partition| self.find(group_id, partition)).map(check).collect();
+        let deadline = tokio::time::Instant::now() + PATIENCE;
+        for check in checks {
+            let _ = tokio::time::timeout_at(deadline, check).await;
+        }
+    }
+
+    /// Returns whether the coordinator has a state that this copy has neither read nor written. The
+    /// epoch alone does not tell, because a group that is created again repeats its epochs.
+    pub(super) async fn is_outdated(&self, loaded: &Loaded) -> Result<bool, ShareStateError> {
+        let before = match &*loaded.lock() {
+            Inner { state: State::Active(_), persisted, .. } => *persisted,
+            _ => return Ok(false),
+        };
+        let summary = self.persister.read_summary(&loaded.key).await?;
+        let inner = loaded.lock();
+        let State::Active(partition) = &inner.state else { return Ok(false) };
+        let own = partition.write_state(Vec::new());
+        let has_moved = !(before.start_offset..=inner.persisted.sent_start_offset).contains(&summary.start_offset);
+        let was_emptied = before.has_completed && summary.start_offset == before.start_offset && summary.delivery_complete_count == 0;
+        Ok(summary.state_epoch != own.state_epoch || has_moved || was_emptied)
+    }
+}

@@ -1,0 +1,65 @@
+//! The records of a share partition that wait for their dead letters (KIP-1191).
+
+use ottla_coordinator::share::batches::StateBatch;
+
+use super::{SharePartition, ShareSettings, archive, state_batch};
+use crate::share::in_flight::{Cause, RecordState, Run};
+
+/// A record that needs a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct DeadRecord {
+    pub(crate) offset: i64,
+    pub(crate) delivery_count: i16,
+    pub(crate) cause: Cause,
+}
+
+impl SharePartition {
+    pub(crate) fn dead_record_count(&self) -> i64 {
+        self.in_flight.runs().filter(|(_, run)| run.is_dead()).map(|(first, run)| run.last_offset - first + 1).sum()
+    }
+
+    /// Returns the first `limit` records that need a dead letter.
+    pub(crate) fn dead_records(&self, settings: &ShareSettings, limit: usize) -> Vec<DeadRecord> {
+        let records = self.in_flight.runs().filter(|(_, run)| run.is_dead()).flat_map(|(first, run)| {
+            let delivery_count = run.delivery_count;
+            let cause = match run.state {
+                RecordState::Archiving(Some(cause)) => cause,
+                _ if delivery_count >= settings.max_delivery_count => Cause::DeliveryCountExceeded,
+                _ => Cause::Rejected,
+            };
+            (first..=run.last_offset).map(move |offset| DeadRecord { offset, delivery_count, cause })
+        });
+        records.take(limit).collect()
+    }
+
+    /// Archives records of [`SharePartition::dead_records`]. The new states are in effect at once,
+    /// and the caller should persist them.
+    pub(crate) fn archive_dead(&mut self, records: &[DeadRecord]) -> Vec<StateBatch> {
+        let mut state_batches = Vec::new();
+        for adjacent in records.chunk_by(|left, right| left.offset + 1 == right.offset) {
+            self.in_flight.update(adjacent[0].offset, adjacent[adjacent.len() - 1].offset, |begin, run| {
+                archive(run);
+                state_batches.push(state_batch(begin, run));
+            });
+        }
+        self.advance_start_offset();
+        state_batches
+    }
+
+    /// Ends the delivery of the records before the log's start, without forgetting those among them
+    /// that may still need a dead letter.
+    pub(super) fn archive_before(&mut self, log_start_offset: i64) {
+        let last_offset = log_start_offset - 1;
+        self.in_flight.update(self.start_offset, last_offset, |_, run| {
+            if run.is_available() {
+                archive(run);
+            }
+        });
+        if self.end_offset < last_offset {
+            let deleted = Run { last_offset, state: RecordState::Archived, delivery_count: 0, lock: None, transition: None };
+            self.in_flight.insert(self.end_offset + 1, deleted);
+            self.end_offset = last_offset;
+        }
+        self.advance_start_offset();
+    }
+}

@@ -1,0 +1,429 @@
+//! What a broker checks in AlterConfigs and IncrementalAlterConfigs before the controller sees
+//! them: the form of the request, and whether this broker can still work with its configs after the
+//! change.
+//!
+//! Sources: `ConfigAdminManager`, `RuntimeLoggerManager`.
+//!
+//! Differs: Kafka tries a broker's new values before it checks the client's rights. Here the rights
+//! come first, because trying a value may read files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_control_plane::config::{DynamicConfig, references};
+use ottla_control_plane::loggers;
+use ottla_data_plane::access::{Access, Resource};
+use ottla_log::metadata::config::{self, ConfigError, ConfigType, DefaultValue};
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_server_common::request_context::{ListenerKind, RequestContext};
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::acls::AclOperation::{AlterConfigs, ClusterAction};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+type Properties = BTreeMap<String, String>;
+
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+
+/// One config that a request changes.
+pub(crate) struct Change<'a> {
+    pub(crate) name: &'a str,
+    /// The operation of IncrementalAlterConfigs: 0 sets, 1 deletes, 2 appends, 3 subtracts.
+    pub(crate) operation: i8,
+    pub(crate) value: Option<&'a str>,
+}
+
+/// The changes that a request makes to one resource.
+pub(crate) struct Alteration<'a> {
+    pub(crate) resource_type: i8,
+    pub(crate) resource_name: &'a str,
+    /// Whether the changes replace all configs (AlterConfigs) or change the existing ones.
+    pub(crate) replaces_all: bool,
+    pub(crate) changes: Vec<Change<'a>>,
+}
+
+/// The broker's answer for one resource: an error code and a text.
+pub(crate) type Verdict = (ErrorCode, Option<String>);
+
+/// The way that a request has come, which says what has been checked before.
+#[derive(Clone, Copy)]
+pub(crate) enum Via<'a> {
+    /// A client has sent it to this broker.
+    Broker,
+    /// A client has sent it to this controller.
+    Controller(&'a MetadataImage),
+    /// Another broker has checked it and forwarded it to this controller.
+    OtherBroker,
+}
+
+impl<'a> Via<'a> {
+    pub(crate) fn of(ctx: &RequestContext, image: &'a MetadataImage) -> Via<'a> {
+        match ctx.listener_kind {
+            ListenerKind::Broker => Via::Broker,
+            ListenerKind::Controller if ctx.forwarded.is_some() => Via::OtherBroker,
+            ListenerKind::Controller => Via::Controller(image),
+        }
+    }
+}
+
+/// Refuses an alteration that the client may not make.
+type Authorize<'a> = &'a dyn Fn(&Alteration<'_>) -> Result<(), Verdict>;
+
+/// Checks the client's right to make an alteration on a listener of this kind.
+pub(crate) fn authorize(access: Access<'_>, listener: ListenerKind, alteration: &Alteration<'_>) -> Result<(), Verdict> {
+    let is_of_loggers = alteration.resource_type == ConfigResourceType::BrokerLogger.code();
+    let allowed = match listener {
+        ListenerKind::Controller if is_of_loggers => access.check(ClusterAction, Resource::CLUSTER),
+        _ => access.check_configs(AlterConfigs, alteration.resource_type, alteration.resource_name),
+    };
+    allowed.map_err(|error| (error, (!is_of_loggers).then(|| error.message().to_owned())))
+}
+
+/// Returns the broker's answers, in the order of `alterations`. An answer is `None` if the
+/// controller must answer.
+pub(crate) fn preprocess(
+    config: &DynamicConfig,
+    via: Via<'_>,
+    alterations: &[Alteration<'_>],
+    authorize: Authorize<'_>,
+) -> Vec<Option<Verdict>> {
+    let mut seen = BTreeSet::new();
+    let repeated: BTreeSet<_> = alterations
+        .iter()
+        .map(|alteration| (alteration.resource_type, alteration.resource_name))
+        .filter(|resource| !seen.insert(*resource))
+        .collect_set();
+    let verdict = |alteration: &Alteration<'_>| {
+        if repeated.contains(&(alteration.resource_type, alteration.resource_name)) {
+            return Some((ErrorCode::InvalidRequest, Some("Each resource must appear at most once.".to_owned())));
+        }
+        check(config, via, alteration, authorize).unwrap_or_else(Some)
+    };
+    alterations.iter().map(verdict).collect()
+}
+
+/// Fills the gaps that [`preprocess`] has left with the controller's answers, which are given by the
+/// type and the name of their resource.
+pub(crate) fn complete(
+    alterations: &[Alteration<'_>],
+    verdicts: Vec<Option<Verdict>>,
+    mut answers: BTreeMap<(i8, String), Verdict>,
+) -> Vec<Verdict> {
+    let missing = || (ErrorCode::UnknownServerError, Some(ErrorCode::UnknownServerError.message().to_owned()));
+    let mut answer = |it: &Alteration<'_>| answers.remove(&(it.resource_type, it.resource_name.to_owned())).unwrap_or_else(missing);
+    alterations.iter().zip(verdicts).map(|(alteration, verdict)| verdict.unwrap_or_else(|| answer(alteration))).collect()
+}
+
+fn check(config: &DynamicConfig, via: Via<'_>, alteration: &Alteration<'_>, authorize: Authorize<'_>) -> Result<Option<Verdict>, Verdict> {
+    let mut names = BTreeSet::new();
+    if !alteration.changes.iter().all(|change| names.insert(change.name)) {
+        return Err(invalid_request("Error due to duplicate config keys".to_owned()));
+    }
+    let is_null = |change: &&Change<'_>| change.operation != DELETE && change.value.is_none();
+    let nulls: Vec<&str> = alteration.changes.iter().filter(is_null).map(|change| change.name).collect();
+    if !nulls.is_empty() {
+        return Err(invalid_request(format!("Null value not supported for : {}", nulls.join(", "))));
+    }
+    authorize(alteration)?;
+    match ConfigResourceType::from_code(alteration.resource_type) {
+        Some(ConfigResourceType::Broker) => {
+            match via {
+                Via::Broker => broker(config, alteration)?,
+                Via::Controller(image) => {
+                    only_removes_cordoned_directories(image, alteration)?;
+                    let is_elsewhere = alteration.resource_name.parse().is_ok_and(|id: i32| id != config.static_config().node_id);
+                    if is_elsewhere {
+                        for Change { name, value, .. } in alteration.changes.iter().filter(|change| change.operation != DELETE) {
+                            references::check_number(name, value.unwrap_or_default(), config.static_config())
+                                .map_err(|error| invalid_request(error.to_string()))?;
+                        }
+                    } else {
+                        broker(config, alteration)?;
+                    }
+                }
+                Via::OtherBroker => {}
+            }
+            Ok(None)
+        }
+        Some(ConfigResourceType::BrokerLogger) if !alteration.replaces_all => {
+            validate_loggers(config.static_config().node_id, alteration)?;
+            Ok(Some((ErrorCode::None, None)))
+        }
+        Some(ConfigResourceType::Topic | ConfigResourceType::ClientMetrics | ConfigResourceType::Group) => Ok(None),
+        Some(ConfigResourceType::BrokerLogger) | None => {
+            Err(invalid_request(format!("Unknown resource type {}", alteration.resource_type)))
+        }
+    }
+}
+
+fn invalid_request(text: String) -> Verdict {
+    (ErrorCode::InvalidRequest, Some(text))
+}
+
+/// Checks that the change adds nothing to `cordoned.log.dirs`, because only the broker itself knows
+/// its directories. Source: `ConfigurationControlManager.isCordonedLogDirsInvalid`.
+fn only_removes_cordoned_directories(image: &MetadataImage, alteration: &Alteration<'_>) -> Result<(), Verdict> {
+    const NAME: &str = "cordoned.log.dirs";
+    let resource = ConfigResource { type_: ConfigResourceType::Broker, name: alteration.resource_name.to_owned() };
+    let directories = |list: &str| -> BTreeSet<String> { list.split(',').map(|dir| dir.trim().to_owned()).collect() };
+    let current = image.configs.value(&resource, NAME).map(directories).unwrap_or_default();
+    let added = alteration.changes.iter().filter(|change| change.name == NAME && matches!(change.operation, SET | APPEND));
+    let mut wanted = added.filter_map(|change| change.value).filter(|list| !list.trim().is_empty()).flat_map(directories);
+    if wanted.all(|directory| current.contains(&directory)) {
+        return Ok(());
+    }
+    let text = "When updating cordoned.log.dirs via controllers,  the new value must be a subset of the current configuration value.";
+    Err((ErrorCode::InvalidConfig, Some(text.to_owned())))
+}
+
+/// Checks that this broker can use the configs that the change leaves it with.
+fn broker(config: &DynamicConfig, alteration: &Alteration<'_>) -> Result<(), Verdict> {
+    let name = alteration.resource_name;
+    let per_broker = !name.is_empty();
+    let id = config.static_config().node_id;
+    if per_broker {
+        match name.parse::<i32>() {
+            Ok(given) if given == id => {}
+            Ok(_) => return Err(invalid_request(format!("Unexpected broker id, expected {id}, but received {name}"))),
+            Err(_) => return Err(invalid_request(format!("Node id must be an integer, but it is: {name}"))),
+        }
+    }
+    let snapshot = config.snapshot();
+    let mut configs = match (alteration.replaces_all, per_broker) {
+        (true, _) => Properties::new(),
+        (false, true) => snapshot.broker.clone(),
+        (false, false) => snapshot.defaults.clone(),
+    };
+    for change in &alteration.changes {
+        apply(&mut configs, change)?;
+    }
+    config.validate(&configs, per_broker).map_err(|error| match error {
+        ConfigError::InvalidConfiguration(text) => (ErrorCode::InvalidConfig, Some(text)),
+        // Kafka reports every other failure as an invalid request (KAFKA-13609).
+        error => invalid_request(error.to_string()),
+    })
+}
+
+fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), Verdict> {
+    let value = change.value.unwrap_or_default();
+    match change.operation {
+        SET => {
+            configs.insert(change.name.to_owned(), value.to_owned());
+        }
+        DELETE => {
+            configs.remove(change.name);
+        }
+        APPEND | SUBTRACT => {
+            let invalid_config = |text: String| (ErrorCode::InvalidConfig, Some(text));
+            let definition =
+                config::broker().get(change.name).ok_or_else(|| invalid_config(format!("Unknown config name: {}", change.name)))?;
+            if definition.config_type != ConfigType::List {
+                let verb = if change.operation == APPEND { "append" } else { "subtract" };
+                return Err(invalid_config(format!("Config value {verb} is not allowed for config key: {}", change.name)));
+            }
+            let default = match definition.default {
+                DefaultValue::Text(text) => text,
+                DefaultValue::Required | DefaultValue::Null => "",
+            };
+            let old = configs.get(change.name).map_or(default, String::as_str);
+            let mut values: Vec<&str> = old.split(',').filter(|value| !value.is_empty()).collect();
+            for value in value.split(',') {
+                let at = values.iter().position(|old| *old == value);
+                match (change.operation, at) {
+                    (APPEND, None) => values.push(value),
+                    (SUBTRACT, Some(at)) => drop(values.remove(at)),
+                    _ => {}
+                }
+            }
+            let joined = values.join(",");
+            configs.insert(change.name.to_owned(), joined);
+        }
+        unknown => return Err(invalid_request(format!("Unknown operations type {unknown}"))),
+    }
+    Ok(())
+}
+
+/// Checks that the loggers and the levels exist.
+fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Verdict> {
+    let name = alteration.resource_name;
+    match name.parse::<i32>() {
+        Ok(id) if id == node_id => {}
+        Ok(id) => return Err(invalid_request(format!("Unexpected node id. Expected {node_id}, but received {id}"))),
+        Err(_) => return Err(invalid_request(format!("Node id must be an integer, but it is: {name}"))),
+    }
+    for change in &alteration.changes {
+        let logger = change.name;
+        if matches!(change.operation, SET | DELETE) && !loggers::exists(logger) {
+            return Err((ErrorCode::InvalidConfig, Some(format!("Logger {logger} does not exist!"))));
+        }
+        let level = change.value.unwrap_or_default();
+        match change.operation {
+            SET if loggers::LEVELS.contains(&level) => {}
+            SET => {
+                let text = format!(
+                    "Cannot set the log level of {logger} to {level} as it is not a supported log level. Valid log levels are {}",
+                    loggers::LEVELS.join(", ")
+                );
+                return Err((ErrorCode::InvalidConfig, Some(text)));
+            }
+            DELETE if logger == loggers::ROOT => {
+                return Err(invalid_request("Removing the log level of the root logger is not allowed".to_owned()));
+            }
+            DELETE => {}
+            APPEND => return Err(invalid_request("APPEND operation is not allowed for the BROKER_LOGGER resource".to_owned())),
+            SUBTRACT => return Err(invalid_request("SUBTRACT operation is not allowed for the BROKER_LOGGER resource".to_owned())),
+            unknown => {
+                return Err(invalid_request(format!("Unknown operation type {unknown} is not allowed for the BROKER_LOGGER resource")));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Changes the levels of loggers. The caller has checked the alteration.
+pub(crate) fn alter_loggers(alteration: &Alteration<'_>) {
+    for change in &alteration.changes {
+        loggers::set_level(change.name, if change.operation == SET { change.value } else { None });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ottla_control_plane::config::BrokerConfig;
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_wire::protocol::messages::ConfigRecord;
+
+    use super::*;
+
+    fn verdict(resource: (i8, &str), changes: &[(&str, i8, Option<&str>)]) -> Option<(ErrorCode, String)> {
+        let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
+        let changes = changes.iter().map(|&(name, operation, value)| Change { name, operation, value }).collect();
+        let alteration = Alteration { resource_type: resource.0, resource_name: resource.1, replaces_all: false, changes };
+        let [verdict] = &preprocess(&config, Via::Broker, &[alteration], &|_| Ok(()))[..] else { panic!("one resource, one verdict") };
+        verdict.clone().map(|(code, text)| (code, text.unwrap_or_default()))
+    }
+
+    fn invalid(text: &str) -> Option<(ErrorCode, String)> {
+        Some((ErrorCode::InvalidRequest, text.to_owned()))
+    }
+
+    #[test]
+    fn changes_that_a_broker_can_take_go_on_to_the_controller() {
+        assert_eq!(verdict((4, "1"), &[("log.retention.ms", SET, Some("5"))]), None);
+        assert_eq!(verdict((4, ""), &[("message.max.bytes", SET, Some("5")), ("log.retention.ms", DELETE, None)]), None);
+        assert_eq!(verdict((4, ""), &[("log.cleanup.policy", APPEND, Some("compact"))]), None);
+        assert_eq!(verdict((2, "t"), &[("nonsense", SET, Some("5"))]), None);
+    }
+
+    #[test]
+    fn the_scrub_and_the_limit_for_a_hung_disk_change_only_with_a_restart() {
+        for name in ["log.scrub.interval.ms", "log.scrub.io.max.bytes.per.second", "log.dir.hang.timeout.ms"] {
+            assert_eq!(
+                verdict((4, "1"), &[(name, SET, Some("5000"))]),
+                invalid(&format!("Cannot update these configs dynamically: [{name}]"))
+            );
+        }
+    }
+
+    #[test]
+    fn the_guards_of_the_metrics_change_only_with_a_restart() {
+        assert_eq!(
+            verdict((4, "1"), &[("metrics.password", SET, Some("new")), ("metrics.ssl.client.auth", SET, Some("required"))]),
+            invalid("Cannot update these configs dynamically: [metrics.password, metrics.ssl.client.auth]")
+        );
+    }
+
+    #[test]
+    fn changes_that_a_broker_cannot_take_are_refused_in_kafkas_words() {
+        assert_eq!(
+            verdict((4, "1"), &[("num.partitions", SET, Some("5"))]),
+            invalid("Cannot update these configs dynamically: [num.partitions]")
+        );
+        assert_eq!(
+            verdict((4, ""), &[("listeners", SET, Some("PLAINTEXT://:1"))]),
+            invalid("Cannot update these configs at default cluster level, broker id must be specified: [listeners]")
+        );
+        assert_eq!(
+            verdict((4, "1"), &[("ssl.keystore.type", SET, Some("PEM"))]),
+            invalid("These security configs can be dynamically updated only per-listener using the listener prefix: [ssl.keystore.type]")
+        );
+        assert_eq!(
+            verdict((4, "1"), &[("message.max.bytes", SET, Some("-1"))]),
+            invalid("Invalid value -1 for configuration message.max.bytes: Value must be at least 0")
+        );
+        assert_eq!(
+            verdict((4, "1"), &[("num.io.threads", SET, Some("100"))]),
+            invalid(
+                "Invalid value org.apache.kafka.common.config.ConfigException: Dynamic thread count update validation failed for \
+                 num.io.threads=100, value should not be greater than double the current value 8 for configuration Invalid dynamic \
+                 configuration"
+            )
+        );
+        assert_eq!(
+            verdict((4, "1"), &[("log.roll.ms", SET, Some("0"))]),
+            invalid("requirement failed: log.roll.ms must be greater than or equal to 1")
+        );
+        assert_eq!(
+            verdict((4, "1"), &[("message.max.bytes", APPEND, Some("1"))]),
+            Some((ErrorCode::InvalidConfig, "Config value append is not allowed for config key: message.max.bytes".to_owned()))
+        );
+        assert_eq!(verdict((4, "2"), &[]), invalid("Unexpected broker id, expected 1, but received 2"));
+        assert_eq!(verdict((3, "x"), &[]), invalid("Unknown resource type 3"));
+    }
+
+    #[test]
+    fn malformed_changes_are_refused() {
+        assert_eq!(verdict((2, "t"), &[("a", SET, Some("1")), ("a", DELETE, None)]), invalid("Error due to duplicate config keys"));
+        assert_eq!(verdict((2, "t"), &[("a", SET, None), ("b", APPEND, None)]), invalid("Null value not supported for : a, b"));
+        assert_eq!(verdict((4, "1"), &[("log.retention.ms", 9, Some("1"))]), invalid("Unknown operations type 9"));
+    }
+
+    #[test]
+    fn a_resource_appears_once() {
+        let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
+        let alteration = |resource_name| Alteration { resource_type: 2, resource_name, replaces_all: true, changes: Vec::new() };
+        let verdicts = preprocess(&config, Via::Broker, &[alteration("a"), alteration("b"), alteration("a")], &|_| Ok(()));
+        assert_eq!(verdicts.iter().map(Option::is_some).collect::<Vec<_>>(), [true, false, true]);
+    }
+
+    #[test]
+    fn the_root_logger_is_the_only_one() {
+        assert_eq!(verdict((8, "1"), &[("root", SET, Some("DEBUG"))]), Some((ErrorCode::None, String::new())));
+        assert_eq!(
+            verdict((8, "1"), &[("kafka.server", SET, Some("DEBUG"))]),
+            Some((ErrorCode::InvalidConfig, "Logger kafka.server does not exist!".to_owned()))
+        );
+        assert_eq!(verdict((8, "1"), &[("root", DELETE, None)]), invalid("Removing the log level of the root logger is not allowed"));
+    }
+
+    #[test]
+    fn a_controller_leaves_other_brokers_configs_to_them_but_cordons_nothing() {
+        let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
+        let mut image = MetadataImage::default();
+        let verdict = |via: Via<'_>, operation: i8, value: &str| {
+            let changes = vec![Change { name: "cordoned.log.dirs", operation, value: Some(value) }];
+            let alteration = Alteration { resource_type: 4, resource_name: "9", replaces_all: false, changes };
+            preprocess(&config, via, &[alteration], &|_| Ok(())).remove(0).map(|(code, _)| code)
+        };
+        assert_eq!(verdict(Via::Broker, SET, "/a"), Some(ErrorCode::InvalidRequest), "this is not broker 9");
+        assert_eq!(verdict(Via::OtherBroker, SET, "/a"), None);
+        assert_eq!(verdict(Via::Controller(&image), SET, "/a"), Some(ErrorCode::InvalidConfig));
+        let mut delta = MetadataDelta::new(Arc::new(image));
+        let cordoned = ConfigRecord {
+            resource_type: 4,
+            resource_name: "9".to_owned(),
+            name: "cordoned.log.dirs".to_owned(),
+            value: Some("/a,/b".to_owned()),
+            ..Default::default()
+        };
+        delta.replay(&cordoned.into()).expect("a valid record");
+        image = delta.apply(Provenance::default());
+        assert_eq!(verdict(Via::Controller(&image), SET, "/b"), None);
+        assert_eq!(verdict(Via::Controller(&image), SUBTRACT, "/c"), None);
+        assert_eq!(verdict(Via::Controller(&image), APPEND, "/c"), Some(ErrorCode::InvalidConfig));
+    }
+}

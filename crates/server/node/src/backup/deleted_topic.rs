@@ -1,0 +1,99 @@
+//! Builds the logs of a deleted topic before the controller creates it again; see
+//! [`ottla_tiered_storage::backup::topic`]. The broker reads its own bucket, and takes no data from the tool.
+
+use std::sync::Arc;
+
+use anyhow::{Context, anyhow, ensure};
+use ottla_data_plane::context::Broker;
+use ottla_log::storage::log::Log;
+use ottla_server_common::tasks::{boxed, spawn_blocking};
+use ottla_tiered_storage::backup::cluster::Backup;
+use ottla_tiered_storage::backup::partition::Reading;
+use ottla_tiered_storage::backup::topic::{self, Prepare, Progress};
+use ottla_tiered_storage::backup::{Store, replicas};
+use ottla_wire::common::uuid::Uuid;
+
+/// Begins the work unless it is under way or done, and says how far it is.
+pub(crate) fn prepare(broker: &Arc<Broker>, request: Prepare) -> Progress {
+    let refusal = |reason: &str| Progress { failure: Some(reason.to_owned()), ready_in_epoch: None };
+    let Some(backups) = broker.backups.clone() else { return refusal("it lacks remote.backup.enable=true") };
+    let topic_id = request.topic_id;
+    if exists(broker, topic_id) {
+        return refusal("the topic exists");
+    }
+    let has_logs = !logs_of(broker, topic_id).is_empty();
+    let mut prepared = backups.prepared();
+    match prepared.get(&topic_id).cloned() {
+        // The next request begins again.
+        Some((_, progress)) if progress.failure.is_some() => {
+            prepared.remove(&topic_id);
+            return progress;
+        }
+        Some((_, progress)) if progress.ready_in_epoch.is_none() => return progress,
+        Some((known, progress)) if has_logs && known == request => return progress,
+        // Another run of the tool may be about to use these logs.
+        Some(_) if has_logs => return refusal("it has logs from another attempt with other partitions or ends; restart it to drop them"),
+        // The broker is still deleting the topic.
+        None if has_logs => return Progress::default(),
+        _ => {}
+    }
+    prepared.insert(topic_id, (request.clone(), Progress::default()));
+    drop(prepared);
+    let broker = Arc::clone(broker);
+    tokio::spawn(boxed(async move {
+        let progress = match build(&broker, &request).await {
+            Ok(()) => Progress { ready_in_epoch: Some(broker.controller.broker_epoch()), failure: None },
+            Err(error) => {
+                let _ = spawn_blocking(move || discard(&broker, topic_id)).await;
+                Progress { ready_in_epoch: None, failure: Some(format!("{error:#}")) }
+            }
+        };
+        backups.prepared().insert(topic_id, (request, progress));
+    }));
+    Progress::default()
+}
+
+fn exists(broker: &Broker, topic_id: Uuid) -> bool {
+    broker.replicas.host().image().topics.topic_by_id(topic_id).is_some()
+}
+
+fn logs_of(broker: &Broker, topic_id: Uuid) -> Vec<Arc<Log>> {
+    broker.replicas.log_dirs().logs().into_iter().filter(|log| log.topic_id() == Some(topic_id)).collect()
+}
+
+fn discard(broker: &Broker, topic_id: Uuid) {
+    for log in logs_of(broker, topic_id).iter().filter(|_| !exists(broker, topic_id)) {
+        // A failure takes the directory offline.
+        let _ = broker.replicas.log_dirs().delete(log.topic_partition());
+    }
+}
+
+async fn build(broker: &Broker, request: &Prepare) -> anyhow::Result<()> {
+    let tiering = broker.tiering.as_ref().context("it has no tiered storage")?;
+    tiering.owns_bucket().await.map_err(|reason| anyhow!(reason))?;
+    let store = Store::new(tiering.storage().clone());
+    let backup = Backup::load(&store, &broker.cluster_id).await?;
+    let topic =
+        backup.metadata.deleted.iter().find(|topic| topic.id == request.topic_id).context("its bucket has no such deleted topic")?;
+    let indexes: Vec<i32> = request.partitions.iter().map(|(index, _)| *index).collect();
+    let count = topic::partition_count(&store, &backup, topic).await?;
+    let are_valid = indexes.is_sorted_by(|a, b| a < b) && indexes.iter().all(|index| (0..count).contains(index));
+    ensure!(are_valid, "the topic has no such partitions");
+    let dirs = Arc::clone(broker.replicas.log_dirs());
+    let mut partitions = topic::survey(&store, &backup, topic, &indexes, Reading::Least).await?;
+    for (partition, (_, end_offset)) in partitions.iter_mut().zip(&request.partitions) {
+        let is_expected = partition.end_offset == *end_offset && partition.leader_epoch <= request.leader_epoch;
+        ensure!(is_expected, "in its bucket {} ends at {}; check the URL, and try again", partition.name(), partition.end_offset);
+        ensure!(broker.replicas.host().image().topics.topic(&topic.name).is_none(), "a topic of that name exists");
+        let logs = replicas::create(&store, vec![Arc::clone(&dirs)], partition, topic.deleted_ms, None).await?;
+        spawn_blocking(move || logs.iter().try_for_each(|log| log.flush())).await??;
+    }
+    spawn_blocking(move || {
+        dirs.checkpoint_offsets();
+        dirs.checkpoint_high_watermarks();
+    })
+    .await?;
+    ensure!(logs_of(broker, topic.id).iter().filter(|log| log.is_online()).count() == partitions.len(), "a log directory has failed");
+    ensure!(broker.clock.now_ms() < topic.kept_until_ms, "the topic's grace time is over");
+    Ok(())
+}

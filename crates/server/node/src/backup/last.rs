@@ -1,0 +1,206 @@
+//! The last backup of a broker that stops cleanly.
+//!
+//! It has two steps. Uploads and the check of the bucket's owner need other brokers, so they come before
+//! the broker hands its partitions over. All else is stored when no record can arrive any more. So a
+//! restore knows where the logs have ended, and counts what has come after the uploads as lost.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_data_plane::context::Broker;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::log::Log;
+use ottla_replication::partition::Partition;
+use ottla_server_common::tasks::spawn_blocking;
+use ottla_tiered_storage::backup::cluster::{self, Position, is_bookkeeping};
+use ottla_tiered_storage::backup::{Store, logs};
+use ottla_tiered_storage::{RemoteStorage, marker};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tracing::{debug, info, warn};
+
+use super::rounds::{Rounds, is_compacted, position};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const OWNER_CHECKS: u32 = 8;
+/// No client is left that the backups could slow down.
+const LOGS_AT_ONCE: usize = 16;
+/// How long a start waits for the bucket.
+const START_PATIENCE: Duration = Duration::from_secs(2);
+const TOO_SLOW: &str = "it takes longer than remote.backup.shutdown.timeout.ms allows";
+
+/// Tells the bucket that the last stop was not the end, before clients can write. It needs no check of
+/// the owner, because it only makes a restore more cautious.
+pub(crate) async fn take_back(storage: RemoteStorage, cluster_id: String, broker_id: i32) {
+    let forgotten = timeout(START_PATIENCE, cluster::forget_stop(&Store::new(storage), &cluster_id, broker_id)).await;
+    // The first round has the same effect, and warns if it fails too.
+    if !matches!(forgotten, Ok(Ok(()))) {
+        debug!("the bucket has not heard of this start yet");
+    }
+}
+
+pub(crate) struct LastBackup {
+    rounds: Arc<Rounds>,
+    /// The metadata from before the hand-over.
+    before: Arc<MetadataImage>,
+    time_left: Duration,
+}
+
+impl LastBackup {
+    /// Takes the first step, in at most half of the time. Returns `None` if there is no second.
+    pub(crate) async fn prepare(broker: &Arc<Broker>) -> Option<LastBackup> {
+        let rounds = Rounds::of(broker)?;
+        let (limit, begun) = (rounds.backups.config.shutdown_timeout, Instant::now());
+        if limit.is_zero() {
+            return None;
+        }
+        let owned = timeout_at(begun + limit / 2, check_owner(&rounds)).await;
+        if let Err(reason) = owned.unwrap_or_else(|_| Err(TOO_SLOW.to_owned())) {
+            warn_of_failure(&reason);
+            return None;
+        }
+        let mut waiting = Vec::new();
+        if timeout_at(begun + limit / 2, upload(&rounds, &mut waiting)).await.is_err()
+            && let Some(first) = waiting.first()
+        {
+            let (name, others) = (first.partition.topic_partition(), waiting.len() - 1);
+            warn!("the last records of {name} and of {others} other partitions are not uploaded, because {TOO_SLOW}");
+        }
+        Some(LastBackup { before: broker.image(), time_left: limit.saturating_sub(begun.elapsed()), rounds })
+    }
+
+    /// Takes the second step. The rounds must have ended, and the logs must no longer change.
+    pub(crate) async fn make(self) {
+        match timeout(self.time_left, self.store_all()).await.unwrap_or_else(|_| Err(TOO_SLOW.to_owned())) {
+            Ok(()) => info!("made a last backup"),
+            Err(reason) => warn_of_failure(&reason),
+        }
+    }
+
+    async fn store_all(&self) -> Result<(), String> {
+        // A restore may have taken the bucket during the hand-over.
+        let owner = marker::owner(self.rounds.tiering.storage()).await.map_err(|error| error.to_string())?;
+        if owner.as_ref() != Some(&self.rounds.broker.cluster_id) {
+            return Err("the bucket no longer belongs to this cluster".to_owned());
+        }
+        let (ends, logs) = tokio::join!(self.store_ends(), self.store_logs());
+        let (now_ms, broker) = (ends?, &self.rounds.broker);
+        logs?;
+        cluster::note_stop(&self.rounds.store, &broker.cluster_id, broker.node_id(), now_ms).await.map_err(|error| error.to_string())
+    }
+
+    /// Stores the metadata and the positions, and returns their time.
+    async fn store_ends(&self) -> Result<i64, String> {
+        let (rounds, broker) = (&self.rounds, &self.rounds.broker);
+        let (id, now_ms) = (broker.node_id(), broker.clock.now_ms());
+        // Records above the high watermark may be acknowledged too, and the next start commits them.
+        let present =
+            rounds.each_log(|_, partition, log| Some(Position { high_watermark: log.log_end_offset(), ..position(partition, log) })).await;
+        let image = broker.image();
+        let assigned = image.topics.iter().filter(|topic| !is_bookkeeping(&topic.name)).flat_map(|topic| topic.partitions.values());
+        let is_whole = assigned.filter(|partition| partition.replicas.contains(&id)).count() == present.len();
+        let positions = rounds.positions_of(present, now_ms).save(&rounds.store, &broker.cluster_id, id, rounds.grace_ms());
+        let (metadata, positions) = tokio::join!(rounds.offer_metadata(), positions);
+        metadata?;
+        positions.map_err(|error| error.to_string())?;
+        if !is_whole {
+            return Err("some logs are offline, so it is not known where they end".to_owned());
+        }
+        Ok(now_ms)
+    }
+
+    /// Returns the epoch in which this broker backs a partition up, unless another has taken it over.
+    fn epoch_of(&self, partition: &Partition) -> Option<i32> {
+        let (id, name, now) = (self.rounds.broker.node_id(), partition.topic_partition(), partition.registration());
+        // A broker that was the last leader in an earlier run may have lost records since.
+        let before = self.before.topics.partition(&name.topic, name.partition);
+        let has_just_ended = !now.has_leader() && before.is_none_or(|before| before.leader_epoch < now.leader_epoch);
+        let was_last = has_just_ended && (now.isr.contains(&id) || now.last_known_elr.contains(&id));
+        (now.leader == id || was_last).then_some(now.leader_epoch)
+    }
+
+    /// Tries all logs, and returns the first failure.
+    async fn store_logs(&self) -> Result<(), String> {
+        let (mut tasks, mut outcome) = (JoinSet::new(), Ok(()));
+        let mut due = self.rounds.each_log(changed_log).await.into_iter();
+        loop {
+            while tasks.len() < LOGS_AT_ONCE
+                && let Some((partition, log)) = due.next()
+            {
+                let Some(leader_epoch) = self.epoch_of(&partition) else { continue };
+                let (store, now_ms) = (self.rounds.store.clone(), self.rounds.broker.clock.now_ms());
+                tasks.spawn(async move {
+                    let stored = logs::back_up(&store, &log, partition.topic_id(), leader_epoch, now_ms, &|| true).await;
+                    stored.map_err(|error| format!("cannot back up {}: {error}", partition.topic_partition()))
+                });
+            }
+            let Some(stored) = tasks.join_next().await else { return outcome };
+            outcome = outcome.and(stored.unwrap_or_else(|error| Err(error.to_string())));
+        }
+    }
+}
+
+/// The check may need a topic whose leader is stopping too, and is being replaced.
+async fn check_owner(rounds: &Rounds) -> Result<(), String> {
+    for _ in 1..OWNER_CHECKS {
+        if rounds.tiering.still_owns_bucket().await.is_ok() {
+            return Ok(());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    rounds.tiering.still_owns_bucket().await
+}
+
+fn warn_of_failure(reason: &str) {
+    warn!("the last backup has failed, so a restore would lack the latest changes: {reason}");
+}
+
+/// Returns a compacted log unless the bucket is known to have all of it.
+fn changed_log(rounds: &Rounds, partition: &Arc<Partition>, log: &Log) -> Option<(Arc<Partition>, Arc<Log>)> {
+    let name = partition.topic_partition();
+    let stored = rounds.backups.stored_logs().get(&(partition.topic_id(), name.partition)).copied();
+    let has_changed = stored.is_none() || stored != log.latest_epoch().map(|epoch| (epoch, log.last_stable_offset()));
+    let is_due = has_changed && is_compacted(&name.topic, log) && log.log_end_offset() > 0 && !rounds.is_withheld(&name.topic);
+    partition.log().ok().filter(|_| is_due).map(|log| (Arc::clone(partition), log))
+}
+
+/// A tiered partition whose records below `end_offset` are not all in the bucket.
+#[derive(Clone)]
+struct Upload {
+    partition: Arc<Partition>,
+    end_offset: i64,
+    is_rolled: bool,
+}
+
+impl Upload {
+    /// Only a topic with `remote.upload.interval.ms` has agreed to segments that are not full.
+    fn of(partition: &Arc<Partition>, log: &Log) -> Option<Upload> {
+        let config = log.tier_config().filter(|it| it.upload_interval_ms >= 0 && !it.copy_disable)?;
+        let is_delayed = config.copy_lag_ms != 0 && config.copy_lag_bytes != 0;
+        (!is_delayed).then(|| Upload { partition: Arc::clone(partition), end_offset: log.log_end_offset(), is_rolled: false })
+    }
+
+    /// Closes the active segment when its turn has come. Returns false when all is done.
+    fn advance(&mut self) -> bool {
+        let Some(log) = self.partition.leader_log(-1).ok().filter(|_| !self.partition.is_stalled()) else { return false };
+        let is_uploaded = log.log_start_offset().max(log.highest_remote_offset().map_or(0, |offset| offset + 1)) >= self.end_offset;
+        self.is_rolled = self.is_rolled || is_uploaded || self.partition.roll_for_upload();
+        !is_uploaded
+    }
+}
+
+/// Returns when the tasks of tiering have uploaded what the leaders have now. `waiting` has the rest.
+async fn upload(rounds: &Arc<Rounds>, waiting: &mut Vec<Upload>) {
+    *waiting = rounds.each_log(|_, partition, log| Upload::of(partition, log)).await;
+    while !waiting.is_empty() {
+        let mut rest = waiting.clone();
+        let advanced = spawn_blocking(move || {
+            rest.retain_mut(Upload::advance);
+            rest
+        });
+        *waiting = advanced.await.unwrap_or_default();
+        if !waiting.is_empty() {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Looks for changes once in each `remote.backup.interval.ms`, and stores them. Metadata, positions
+//! and each log go their own pace, so that a large log holds up nothing else.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_control_plane::backup_state::{Backups, Part};
+use ottla_control_plane::config::may_be_secret;
+use ottla_controller::schema_validation::SCHEMAS_TOPIC;
+use ottla_controller::validation_backup;
+use ottla_data_plane::context::Broker;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_log::storage::log::Log;
+use ottla_replication::partition::Partition;
+use ottla_replication::tier::is_tiered;
+use ottla_server_common::tasks::{boxed, spawn_blocking};
+use ottla_tiered_storage::backup::cluster::{Metadata, Position, Positions, is_bookkeeping};
+use ottla_tiered_storage::backup::{Store, logs, retention};
+use ottla_tiering::Tiering;
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::ConfigRecord;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The least time between two backups of the metadata while topics come and go.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The most time until what has failed is tried again.
+const RETRY: Duration = Duration::from_secs(5);
+/// So many logs of users are backed up at once, and as many of the coordinators.
+const LOGS_AT_ONCE: usize = 4;
+
+pub(super) struct Rounds {
+    pub(super) broker: Arc<Broker>,
+    pub(super) backups: Arc<Backups>,
+    pub(super) tiering: Arc<Tiering>,
+    pub(super) store: Store,
+    of_users: Semaphore,
+    of_coordinators: Semaphore,
+}
+
+/// A log needs no backup while this stays the same. Its size shows a compaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Mark {
+    topic_id: Uuid,
+    leader_epoch: i32,
+    last_stable_offset: i64,
+    high_watermark: i64,
+    size_bytes: u64,
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn run(broker: Arc<Broker>) {
+    let Some(rounds) = Rounds::of(&broker) else { return };
+    tokio::join!(rounds.metadata(), rounds.positions(), rounds.logs());
+}
+
+fn is_secret(config: &ConfigRecord) -> bool {
+    let resource = || ConfigResource { type_: ConfigResourceType::Broker, name: config.resource_name.clone() };
+    config.resource_type == ConfigResourceType::Broker.code() && may_be_secret(&config.name) && !validation_backup::is_backup(&resource())
+}
+
+/// Returns a number that changes when a topic or a partition comes or goes, or tiering is switched.
+fn shape(image: &MetadataImage) -> i64 {
+    image.topics.iter().fold(0, |sum: i64, topic| {
+        let (high, low) = topic.id.halves();
+        sum.wrapping_add(if is_tiered(image, &topic.name) { high } else { low }).wrapping_add(topic.partition_count() as i64)
+    })
+}
+
+impl Rounds {
+    /// Returns `None` if the broker makes no backups.
+    pub(super) fn of(broker: &Arc<Broker>) -> Option<Arc<Rounds>> {
+        let (backups, tiering) = (broker.backups.clone()?, broker.tiering.clone()?);
+        let (of_users, of_coordinators) = (Semaphore::new(LOGS_AT_ONCE), Semaphore::new(LOGS_AT_ONCE));
+        let (broker, store) = (Arc::clone(broker), Store::new(tiering.storage().clone()));
+        Some(Arc::new(Rounds { broker, backups, tiering, store, of_users, of_coordinators }))
+    }
+
+    pub(super) fn grace_ms(&self) -> i64 {
+        self.broker.config().long("remote.log.deleted.topic.retention.ms")
+    }
+
+    fn wait_after(&self, has_succeeded: bool) -> Duration {
+        if has_succeeded { self.backups.config.interval } else { self.backups.config.interval.min(RETRY) }
+    }
+
+    /// Returns whether it is time to compare an unchanged part with the bucket, where a lifecycle rule
+    /// or a person may have deleted it.
+    fn is_check_due(&self, checked_at: &mut Instant) -> bool {
+        let interval = Duration::from_millis(self.broker.config().long("remote.log.sweep.interval.ms").unsigned_abs());
+        let is_due = checked_at.elapsed() >= interval;
+        if is_due {
+            *checked_at = Instant::now();
+        }
+        is_due
+    }
+
+    pub(super) fn is_withheld(&self, topic: &str) -> bool {
+        !self.store.is_encrypted() && self.backups.config.is_secret(topic, &|name| self.broker.image().topics.topic(name).is_some())
+    }
+
+    async fn metadata(self: &Arc<Self>) {
+        // The image in the bucket, and when the next deleted topic's backup is to go.
+        let mut stored: Option<(Arc<MetadataImage>, i64)> = None;
+        let mut checked_at = Instant::now();
+        loop {
+            if self.is_check_due(&mut checked_at) {
+                stored = None;
+            }
+            let image = self.broker.image();
+            if !stored.as_ref().is_some_and(|(old, due_ms)| self.broker.clock.now_ms() < *due_ms && old.same_state(&image)) {
+                stored = self.backups.attempt(Part::Metadata, self.save_metadata()).await;
+            }
+            let (wait, topics) = (self.wait_after(stored.is_some()), shape(&image));
+            sleep(wait.min(PAUSE)).await;
+            // Without its metadata, a new topic's segments could not be restored.
+            let _ = timeout(wait.saturating_sub(PAUSE), self.broker.metadata.wait_for(|new| shape(new) != topics)).await;
+        }
+    }
+
+    async fn save_metadata(self: &Arc<Self>) -> Result<(Arc<MetadataImage>, i64), String> {
+        self.tiering.owns_bucket().await?;
+        // Another broker may be a moment ahead of this one.
+        for _ in 0..3 {
+            match self.offer_metadata().await? {
+                Some(stored) => return Ok(stored),
+                None => sleep(PAUSE).await,
+            }
+        }
+        Err("the bucket has later metadata than this broker; if an earlier cluster had the same id, use another prefix".to_owned())
+    }
+
+    /// Returns `None` if the bucket has later metadata.
+    pub(super) async fn offer_metadata(self: &Arc<Self>) -> Result<Option<(Arc<MetadataImage>, i64)>, String> {
+        let (this, image) = (Arc::clone(self), self.broker.image());
+        let copy = Arc::clone(&image);
+        let metadata = spawn_blocking(move || this.metadata_of(&copy)).await.map_err(|error| error.to_string())??;
+        let due_ms =
+            metadata.save(&self.store, &self.broker.cluster_id, &image, self.grace_ms()).await.map_err(|error| error.to_string())?;
+        Ok(due_ms.map(|due_ms| (image, due_ms)))
+    }
+
+    fn metadata_of(&self, image: &MetadataImage) -> Result<Metadata, String> {
+        let mut metadata = Metadata::of(&self.store, image, is_secret, self.broker.clock.now_ms()).map_err(|error| error.to_string())?;
+        let is_compacted = |topic: &str| self.broker.dynamic_config.log_config(image, topic).cleanup_policy.compact;
+        let withheld = image.topics.iter().filter(|topic| self.is_withheld(&topic.name) && is_compacted(&topic.name));
+        metadata.withheld.extend(withheld.map(|topic| format!("the records of {}", topic.name)));
+        Ok(metadata)
+    }
+
+    /// Returns what `look` sees in the replicas of this broker whose disks answer.
+    pub(super) async fn each_log<T: Send + 'static>(self: &Arc<Self>, look: fn(&Rounds, &Arc<Partition>, &Log) -> Option<T>) -> Vec<T> {
+        let this = Arc::clone(self);
+        let seen = spawn_blocking(move || {
+            let partitions = this.broker.replicas.partitions();
+            let partitions = partitions.iter().filter(|it| !it.is_stalled() && !is_bookkeeping(&it.topic_partition().topic));
+            partitions.filter_map(|partition| look(&this, partition, &*partition.log().ok()?)).collect::<Vec<T>>()
+        });
+        seen.await.unwrap_or_default()
+    }
+
+    async fn positions(self: &Arc<Self>) {
+        let (mut stored, mut requests) = (None, self.backups.positions_requested.subscribe());
+        let mut checked_at = Instant::now();
+        loop {
+            let (requested, now_ms) = (*requests.borrow_and_update(), self.broker.clock.now_ms());
+            let mut present = self.each_log(|_, partition, log| Some(position(partition, log))).await;
+            present.sort_unstable_by_key(|position| (position.topic_id, position.partition));
+            if self.is_check_due(&mut checked_at) || stored.as_ref() != Some(&present) {
+                let positions = self.positions_of(present.clone(), now_ms);
+                stored = self.backups.attempt(Part::Positions, self.save_positions(positions)).await.map(|()| present);
+            }
+            self.backups.positions_answered.send_replace((requested, stored.is_some()));
+            let _ = timeout(self.wait_after(stored.is_some()), requests.changed()).await;
+        }
+    }
+
+    pub(super) fn positions_of(&self, present: Vec<Position>, now_ms: i64) -> Positions {
+        Positions::new(present, retention::configs_of(self.broker.dynamic_config.static_config().originals()), now_ms)
+    }
+
+    async fn save_positions(&self, positions: Positions) -> Result<(), String> {
+        self.tiering.owns_bucket().await?;
+        positions
+            .save(&self.store, &self.broker.cluster_id, self.broker.node_id(), self.grace_ms())
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    /// Returns the mark of a log that this broker backs up.
+    fn mark(&self, partition: &Partition, log: &Log) -> Option<Mark> {
+        let topic = &partition.topic_partition().topic;
+        (partition.is_leader() && is_compacted(topic, log) && log.log_end_offset() > 0 && !self.is_withheld(topic)).then(|| Mark {
+            topic_id: partition.topic_id(),
+            leader_epoch: partition.leader_epoch(),
+            high_watermark: log.high_watermark(),
+            last_stable_offset: log.last_stable_offset(),
+            size_bytes: log.size_bytes(),
+        })
+    }
+
+    async fn logs(self: &Arc<Self>) {
+        let mut stored: BTreeMap<TopicPartition, Mark> = BTreeMap::new();
+        let mut running: BTreeSet<TopicPartition> = BTreeSet::new();
+        let mut tasks: JoinSet<(TopicPartition, Option<Mark>)> = JoinSet::new();
+        let mut checked_at = Instant::now();
+        loop {
+            if self.is_check_due(&mut checked_at) {
+                stored.clear();
+            }
+            for (name, mark) in std::iter::from_fn(|| tasks.try_join_next()).flatten() {
+                running.remove(&name);
+                stored.extend(mark.map(|mark| (name, mark)));
+            }
+            // A backup that is under way may lack the last schemas.
+            let schemas_end = self.schemas_end().filter(|_| running.iter().all(|name| name.topic != SCHEMAS_TOPIC));
+            let led = self.each_log(|this, partition, log| this.mark(partition, log).map(|mark| (Arc::clone(partition), mark))).await;
+            let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect_map();
+            stored.retain(|name, old| led.get(name).is_some_and(|(_, mark)| *mark == *old));
+            *self.backups.stored_logs() =
+                stored.iter().map(|(name, it)| ((it.topic_id, name.partition), (it.leader_epoch, it.last_stable_offset))).collect();
+            self.backups.due().retain(|part, _| !matches!(part, Part::Log(name) if !led.contains_key(name)));
+            let unstable = |(name, (_, mark)): (&TopicPartition, &(Arc<Partition>, Mark))| {
+                (mark.last_stable_offset < mark.high_watermark).then(|| Part::Unstable(name.clone(), mark.last_stable_offset))
+            };
+            self.backups.set_unstable(led.iter().filter_map(unstable).collect());
+            for (name, (partition, mark)) in led {
+                if !stored.contains_key(&name) && running.insert(name.clone()) {
+                    let this = Arc::clone(self);
+                    tasks.spawn(boxed(async move {
+                        let done = this.backups.attempt(Part::Log(name.clone()), this.save_log(&partition, mark)).await;
+                        (name, done.map(|()| mark))
+                    }));
+                }
+            }
+            let _ = timeout(self.backups.config.interval, self.until_new_schema(schemas_end)).await;
+        }
+    }
+
+    fn schemas_end(&self) -> Option<i64> {
+        let partition = self.broker.replicas.partition(SCHEMAS_TOPIC, 0).ok().filter(|it| it.is_leader() && !it.is_stalled())?;
+        partition.log().ok().map(|log| log.high_watermark())
+    }
+
+    /// A schema cannot wait for the interval. If its records reached the bucket without it, a restored
+    /// registry would give their id to another schema.
+    async fn until_new_schema(&self, known_end: Option<i64>) {
+        sleep(PAUSE).await;
+        while self.schemas_end() == known_end {
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn save_log(&self, partition: &Partition, mark: Mark) -> Result<(), String> {
+        let turns = if topic_name::is_internal(&partition.topic_partition().topic) { &self.of_coordinators } else { &self.of_users };
+        let _turn = turns.acquire().await;
+        self.tiering.owns_bucket().await?;
+        let Ok(log) = partition.leader_log(mark.leader_epoch) else { return Ok(()) };
+        let is_leader = || partition.leader_log(mark.leader_epoch).is_ok();
+        match logs::back_up(&self.store, &log, mark.topic_id, mark.leader_epoch, self.broker.clock.now_ms(), &is_leader).await {
+            Err(error) if is_leader() => Err(error.to_string()),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The share coordinator compacts its topic by itself.
+pub(super) fn is_compacted(topic: &str, log: &Log) -> bool {
+    log.config().cleanup_policy.compact || topic_name::is_internal(topic)
+}
+
+pub(super) fn position(partition: &Partition, log: &Log) -> Position {
+    let name = partition.topic_partition();
+    Position {
+        topic_id: partition.topic_id(),
+        partition: name.partition,
+        // A follower that lags must not outrank what a former leader has stored.
+        leader_epoch: log.latest_epoch().unwrap_or(0),
+        log_start_offset: log.log_start_offset(),
+        high_watermark: log.high_watermark(),
+        is_compacted: is_compacted(&name.topic, log),
+    }
+}

@@ -1,0 +1,119 @@
+//! Tells the node's log and the status what the balancer's rounds have done. It says each thing once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use indicatif::HumanBytes;
+use ottla_balance::{Balancer, Cause, Event, Move, Name, Reason, Rules};
+use ottla_control_plane::balancing::status::{Begun, LISTED, Sight, TO_ACT, counted, is_blocking, millis};
+use ottla_data_plane::context::Node;
+use ottla_wire::internal::Collect;
+use tracing::{info, warn};
+
+pub(super) struct Journal {
+    node: Arc<Node>,
+    begun: BTreeMap<Name, Begun>,
+    /// The reasons for the moves that it has last advised.
+    advised: BTreeSet<Reason>,
+    notes: Vec<String>,
+}
+
+fn with_advice(message: String, cause: Cause) -> String {
+    cause.advice_of_controller().map_or_else(|| message.clone(), |advice| format!("{message}; {advice}"))
+}
+
+impl Journal {
+    pub(super) fn new(node: Arc<Node>) -> Journal {
+        Journal { node, begun: BTreeMap::new(), advised: BTreeSet::new(), notes: Vec::new() }
+    }
+
+    pub(super) fn tell(&mut self, events: Vec<Event>, rules: Rules) {
+        let mut dropped: BTreeMap<Cause, usize> = BTreeMap::new();
+        for event in events {
+            match event {
+                Event::Planned { moves, bytes } if rules.acts() => info!(moves, bytes, "the balancer has made a plan"),
+                Event::Planned { .. } => {}
+                Event::Done(one) => self.end(one, None),
+                Event::GivenUp(one, cause) if self.begun.contains_key(&one.name) => {
+                    self.end(one, Some(with_advice(cause.to_string(), cause)))
+                }
+                Event::GivenUp(_, cause) => *dropped.entry(cause).or_default() += 1,
+                Event::Stalled { name, needs } => {
+                    let problem = format!(
+                        "it has gained nothing for 10 minutes, while producers write {}/s to the partitions that share its throttle; \
+                         set balancer.throttle.bytes.per.second and any rate of the brokers' own well above that, or else see 'ottla health'",
+                        HumanBytes(needs)
+                    );
+                    warn!(partition = %name, "a move of the balancer has stalled: {problem}");
+                    self.begun.entry(name).and_modify(|it| it.problem = Some(problem));
+                }
+                Event::Hindered(it) if is_blocking(&it) && rules.acts() => {
+                    warn!("the balancer cannot mend all: {}", with_advice(it.to_string(), it.cause));
+                }
+                Event::Hindered(it) if rules.acts() => info!("the balancer leaves something as it is: {it}"),
+                Event::Hindered(_) => {}
+            }
+        }
+        dropped.into_iter().for_each(|(cause, moves)| info!("the balancer has dropped {} from its plan, because {cause}", counted(moves)));
+    }
+
+    /// Notes that a move is done, or why it was abandoned.
+    pub(super) fn end(&mut self, one: Move, problem: Option<String>) {
+        let (now_ms, known) = (self.node.clock.monotonic_ms(), self.begun.remove(&one.name));
+        let (since_ms, copied) = known.map_or((now_ms, 0), |it| (it.since_ms, it.copied));
+        match &problem {
+            Some(problem) => warn!(partition = %one.name, reason = %one.reason, "the balancer has abandoned a move, because {problem}"),
+            // The controller's own lines tell of the leaders, of which a plan may change thousands.
+            None if one.copies.is_empty() => {}
+            None => info!(partition = %one.name, bytes = one.bytes(), elapsed_ms = now_ms - since_ms, "the balancer has finished a move"),
+        }
+        let copied = if problem.is_none() { one.bytes() } else { copied };
+        self.node.balancer_status.shown().add_ended(Begun { one, since_ms, copied, problem }, now_ms, self.node.clock.now_ms());
+    }
+
+    /// Shows the balancer as it is after a round.
+    pub(super) fn show(&mut self, balancer: &Balancer, rules: Rules, notes: Vec<String>) {
+        let (now_ms, mut known) = (self.node.clock.monotonic_ms(), std::mem::take(&mut self.begun));
+        for (one, copied) in balancer.running() {
+            let begun = known.remove(&one.name).unwrap_or_else(|| {
+                if !one.copies.is_empty() {
+                    let (partition, to, reason) = (&one.name, one.destinations(), one.reason);
+                    info!(%partition, from = ?one.from, to, bytes = one.bytes(), %reason, "the balancer moves a partition");
+                }
+                Begun { one: one.clone(), since_ms: now_ms, copied: 0, problem: None }
+            });
+            let problem = begun.problem.filter(|_| balancer.is_stalled(&one.name));
+            self.begun.insert(one.name.clone(), Begun { copied: copied.iter().copied().fold(0, u64::saturating_add), problem, ..begun });
+        }
+        let planned = balancer.waiting();
+        let reasons: BTreeSet<Reason> = planned.iter().filter(|_| !rules.acts()).map(|it| it.reason).collect_set();
+        if let Some(reason) = reasons.difference(&self.advised).next() {
+            let advice = if rules.is_paused { "'ottla cluster balancer resume' lets it go on" } else { TO_ACT };
+            let text = format!(
+                "the balancer advises {} ({reason}), which 'ottla cluster balancer status' shows; {advice}",
+                counted(planned.len())
+            );
+            if *reason < Reason::Racks { warn!("{text}") } else { info!("{text}") }
+        }
+        notes.iter().filter(|note| !self.notes.contains(note)).for_each(|note| info!("{note}"));
+        (self.advised, self.notes) = (reasons, notes.clone());
+        self.node.balancer_status.shown().sight = Some(Sight {
+            moving: self.begun.values().cloned().collect(),
+            planned: planned.iter().take(LISTED).cloned().collect(),
+            planned_moves: planned.len(),
+            planned_bytes: planned.iter().map(Move::bytes).fold(0, u64::saturating_add),
+            unmended: balancer.hindrances().to_vec(),
+            timers: balancer.timers().map(|(loss, at)| (loss, millis(at))).collect(),
+            notes,
+        });
+    }
+
+    /// Notes whether the last round has failed.
+    pub(super) fn set_failure(&self, failure: Option<String>) {
+        let mut shown = self.node.balancer_status.shown();
+        if let Some(failure) = failure.as_ref().filter(|_| shown.failure != failure) {
+            warn!("the balancer cannot act, and tries again: {failure}");
+        }
+        shown.failure = failure;
+    }
+}

@@ -1,0 +1,133 @@
+//! Polls the active controller for the balancer's orders, carries them out, and reports the broker's
+//! directories.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_balance::marks::DIRECTORY;
+use ottla_control_plane::balancing::poll::{Answer, Directory, Order, Poll, Replica, Report};
+use ottla_control_plane::config::balancer::comparison_rate;
+use ottla_control_plane::controller_link::link::QuorumLeader;
+use ottla_data_plane::context::Broker;
+use ottla_log::internal::Stall;
+use ottla_log::storage::fs;
+use ottla_log::storage::log::Log;
+use ottla_log::storage::log_dirs::LogDir;
+use ottla_server_common::tasks::spawn_blocking;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::handlers::{alter_replica_log_dirs, describe_log_dirs};
+
+const RETRY: Duration = Duration::from_secs(1);
+/// How long an order waits for the metadata that it has overtaken. The report is still in time after that.
+const METADATA_WITHIN: Duration = Duration::from_secs(2);
+
+/// Runs until it is dropped, or the quorum has ended.
+pub(crate) async fn run(broker: Arc<Broker>) {
+    let (deletes_strays, mut last_order) = watch::channel(None);
+    // This asks other brokers and deletes files, for which no report may wait.
+    let delete_strays = async {
+        while last_order.changed().await.is_ok() {
+            broker.replicas.delete_replaced_strays(|| comparison_rate(&broker.image(), (*last_order.borrow())?)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = follow_leader(&broker, &deletes_strays) => {}
+        () = delete_strays => {}
+    }
+}
+
+async fn follow_leader(broker: &Arc<Broker>, deletes_strays: &watch::Sender<Option<i32>>) {
+    let mut leader = broker.controller.leader();
+    loop {
+        let known = leader.borrow_and_update().clone();
+        tokio::select! {
+            biased;
+            has_ended = async { leader.wait_for(|now| *now != known).await.is_err() } => if has_ended { return },
+            () = serve(broker, &known, deletes_strays) => {}
+        }
+        // The next controller's file may not allow it, and one without a balancer sends no order.
+        deletes_strays.send_replace(None);
+    }
+}
+
+/// Serves one leader of the quorum, and never returns.
+async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &watch::Sender<Option<i32>>) {
+    let mut report = None;
+    loop {
+        let poll = Poll { broker_id: broker.node_id(), broker_epoch: broker.controller.broker_epoch(), report: report.take() };
+        let answer = match &leader.address {
+            _ if leader.id == broker.node_id() => broker.balancer_desk.answer(poll, &broker.image()).await.0,
+            Some(address) => match broker.controller.poll(address, &poll.to_request()).await {
+                Some(response) => Answer::in_response(&response).0,
+                None => Err(ErrorCode::NetworkException),
+            },
+            None => Err(ErrorCode::UnsupportedVersion),
+        };
+        match answer {
+            Ok(None) => {}
+            Ok(Some(order)) => {
+                let caught_up = broker.metadata.wait_for(|image| image.provenance.offset >= order.metadata_offset);
+                let lags = timeout(METADATA_WITHIN, caught_up).await.is_err();
+                deletes_strays.send_replace(order.deletes_strays.filter(|_| !lags));
+                let broker = Arc::clone(broker);
+                report = spawn_blocking(move || carry_out(&broker, order, lags)).await.ok();
+            }
+            Err(ErrorCode::UnsupportedVersion) => std::future::pending().await,
+            // The heartbeats tell the log of trouble with the controller.
+            Err(_) => sleep(RETRY).await,
+        }
+    }
+}
+
+/// `lags` says that the broker lacks the order's metadata, so a move would begin without its throttle.
+fn carry_out(broker: &Broker, order: Order, lags: bool) -> Report {
+    let mut error_codes = Vec::new();
+    for (name, path) in &order.directories {
+        let name = TopicPartition::new(&*name.topic, name.partition);
+        error_codes
+            .push(if lags { ErrorCode::RequestTimedOut } else { alter_replica_log_dirs::begin(broker, name, Path::new(path)) }.code());
+        broker.replica_moves.notify_one();
+    }
+    Report {
+        number: order.number,
+        error_codes,
+        min_isr: broker.config().min_insync_replicas,
+        has_directory_rate: broker.dynamic_config.static_config().originals().contains_key(DIRECTORY.rate),
+        directories: directories(broker, order.deletes_strays.is_some()),
+    }
+}
+
+fn directories(broker: &Broker, deletes_strays: bool) -> Vec<Directory> {
+    let log_dirs = broker.replicas.log_dirs();
+    let all = log_dirs.directories();
+    let hangs = |dir: &LogDir| dir.online && log_dirs.health(&dir.path).is_some_and(|health| health.stall() != Stall::None);
+    if all.iter().any(hangs) {
+        return Vec::new();
+    }
+    let (logs, futures) = (log_dirs.logs(), log_dirs.future_replicas());
+    let describe = |dir: &LogDir| {
+        let mut topics: BTreeMap<&str, Vec<Replica>> = BTreeMap::new();
+        let replicas =
+            logs.iter().map(|log| (log.topic_partition(), log, false)).chain(futures.iter().map(|it| (&it.topic_partition, &it.log, true)));
+        for (name, log, is_future) in replicas.filter(|(_, log, _)| dir.online && log.dir().parent() == Some(&dir.path)) {
+            topics.entry(&name.topic).or_default().push(replica(name.partition, log, is_future));
+        }
+        let (total_bytes, usable_bytes) = dir.online.then(|| fs::space(&dir.path).ok()).flatten().unwrap_or_default();
+        let (path, topics) =
+            (describe_log_dirs::absolute(&dir.path), topics.into_iter().map(|(topic, it)| (topic.to_owned(), it)).collect());
+        let stray_bytes = if dir.online { broker.replicas.stray_bytes(&dir.path, deletes_strays) } else { 0 };
+        Directory { path, total_bytes, usable_bytes, stray_bytes, is_offline: !dir.online, is_cordoned: dir.cordoned, topics }
+    };
+    all.iter().map(describe).collect()
+}
+
+fn replica(partition: i32, log: &Log, is_future: bool) -> Replica {
+    Replica { partition, is_future, size: log.size_bytes(), start: log.local_log_start_offset(), end: log.log_end_offset() }
+}

@@ -1,0 +1,309 @@
+//! Runs the balancer's rounds while this node is the active controller: asks the brokers, lets the
+//! balancer decide, and has the controller make the changes.
+//!
+//! Invariant: a move is marked and throttled before it begins, and until it has ended. Invariant: each
+//! epoch of the quorum has a new balancer, whose timers begin again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use indicatif::HumanBytes;
+use ottla_balance::{Balancer, Meter, Mode, Move, Name, Round, Timers};
+use ottla_control_plane::balancing::poll::{Directory, Report};
+use ottla_control_plane::balancing::status::{Shown, millis};
+use ottla_control_plane::config::balancer::{BalancerConfig, stored_bits};
+use ottla_controller::balancer::{BalancerOutcome, BalancerStep, Reassignment, StoredSettings, Throttles, stored_settings};
+use ottla_data_plane::context::Node;
+use ottla_log::metadata::image::{BrokerRegistration, MetadataImage};
+use ottla_server_common::tasks::{is_stopping, spawn_blocking};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::time::{sleep, timeout};
+use tracing::error;
+
+use super::journal::Journal;
+use super::survey;
+use super::throttles::{self, Needs};
+
+/// The time after a round that has begun moves. A change of leaders ends in the next round.
+const SHORT_PAUSE: Duration = Duration::from_millis(200);
+/// The least pause for each partition while some move, and while none do. So a large cluster is asked
+/// less often.
+const BUSY_PAUSE_EACH: Duration = Duration::from_micros(20);
+const IDLE_PAUSE_EACH: Duration = Duration::from_millis(1);
+/// Smaller strays get no note.
+const NOTEWORTHY_BYTES: u64 = 1 << 20;
+/// A round that takes longer is shown as stalled.
+const OVERDUE: Duration = Duration::from_secs(60);
+
+/// Runs until the node stops.
+pub(crate) async fn run(node: Arc<Node>) {
+    let (mut leader, mut shutdown) = (node.controller.leader(), node.shutdown_signal());
+    loop {
+        let known = leader.borrow_and_update().clone();
+        let has_ended = tokio::select! {
+            biased;
+            _ = shutdown.wait_for(is_stopping) => true,
+            has_ended = async { leader.wait_for(|now| (now.id, now.epoch) != (known.id, known.epoch)).await.is_err() } => has_ended,
+            () = async { Rounds::new(&node, known.epoch).run().await }, if known.id == node.node_id() => false,
+        };
+        *node.balancer_status.shown() = Shown::default();
+        if has_ended {
+            return;
+        }
+    }
+}
+
+/// What a round must not wait for: the settings, and each broker's epoch, state and directories.
+type Outline = (StoredSettings, Vec<(i32, i64, bool, Vec<Uuid>, Option<Vec<Uuid>>)>);
+
+fn outline(image: &MetadataImage) -> Outline {
+    let broker = |it: &Arc<BrokerRegistration>| (it.id, it.epoch, it.is_active(), it.directories.clone(), it.cordoned_directories.clone());
+    (stored_settings(image), image.cluster.brokers.values().map(broker).collect())
+}
+
+/// Returns whether any replica could go anywhere else.
+fn has_choice(image: &MetadataImage) -> bool {
+    image.cluster.brokers.len() > 1 || image.cluster.brokers.values().any(|broker| broker.directories.len() > 1)
+}
+
+fn stray_notes(reports: &BTreeMap<i32, Report>, config: &BalancerConfig) -> impl Iterator<Item = String> {
+    let could_delete = config.rules.acts() && !config.deletes_strays();
+    let hint = if could_delete { ", or see balancer.delete.strays" } else { "" };
+    let directories = reports.iter().flat_map(|(id, report)| report.directories.iter().map(move |it| (id, it)));
+    directories.filter(|(_, it)| it.stray_bytes >= NOTEWORTHY_BYTES).map(move |(id, Directory { stray_bytes, path, .. })| {
+        let size = HumanBytes(*stray_bytes);
+        format!(
+            "broker {id} has {size} of former replicas in {path}/*-stray, which take room; delete them unless you need their records{hint}"
+        )
+    })
+}
+
+fn reassignment(one: &Move) -> Reassignment {
+    Reassignment { name: one.name.clone(), from: one.from.clone(), to: one.to.clone() }
+}
+
+struct Rounds {
+    node: Arc<Node>,
+    balancer: Balancer,
+    meter: Meter,
+    journal: Journal,
+    config: BalancerConfig,
+    /// What `config` was made from.
+    stored: Option<StoredSettings>,
+    /// The time of the last round.
+    looked_at: Duration,
+}
+
+impl Rounds {
+    fn new(node: &Arc<Node>, epoch: i32) -> Rounds {
+        node.balancer_desk.open(epoch);
+        let (balancer, meter, config, stored, looked_at) = Default::default();
+        Rounds { node: Arc::clone(node), balancer, meter, journal: Journal::new(Arc::clone(node)), config, stored, looked_at }
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_millis(self.node.clock.monotonic_ms())
+    }
+
+    /// Says when the next round begins at the latest.
+    fn expect_round(&self, pause: Duration) {
+        let overdue_at = self.now().saturating_add(pause).saturating_add(OVERDUE);
+        self.node.balancer_status.shown().overdue_at_ms = Some(millis(overdue_at));
+    }
+
+    async fn run(mut self) {
+        self.expect_round(Duration::ZERO);
+        // A step that changes nothing is answered when this node has published all of earlier epochs.
+        while self.node.controller.balance(BalancerStep::Throttle(Throttles::default())).await.is_err() {
+            sleep(SHORT_PAUSE).await;
+        }
+        loop {
+            let image = self.node.image();
+            let seen = outline(&image);
+            self.configure(&seen.0);
+            let has_work = self.balancer.running().next().is_some() || throttles::are_left(&image);
+            let pause = if has_work || (self.config.rules.mode != Mode::Off && has_choice(&image)) {
+                drop(image);
+                let outcome = self.round().await;
+                self.journal.set_failure(outcome.as_ref().err().cloned());
+                outcome.unwrap_or(Timers::BUSY_PAUSE)
+            } else {
+                drop(image);
+                self.start_over();
+                self.journal.show(&self.balancer, self.config.rules, Vec::new());
+                self.journal.set_failure(None);
+                Duration::from_secs(3600)
+            };
+            self.expect_round(pause);
+            let _ = timeout(pause, self.node.metadata.wait_for(|image| outline(image) != seen)).await;
+        }
+    }
+
+    /// Forgets all but the settings. The marks bring the moves back.
+    fn start_over(&mut self) {
+        (self.balancer, self.meter) = Default::default();
+        self.balancer.configure(self.config.timers, self.config.rules);
+    }
+
+    fn configure(&mut self, stored: &StoredSettings) {
+        if self.stored.as_ref() == Some(stored) {
+            return;
+        }
+        match BalancerConfig::in_effect(self.node.dynamic_config.static_config().originals(), stored) {
+            Ok(config) => self.config = config,
+            Err(error) => {
+                error!("the balancer begins no move, because of {error}; set it again with kafka-configs");
+                self.config.rules.mode = Mode::Off;
+            }
+        }
+        self.stored = Some(stored.clone());
+        self.balancer.configure(self.config.timers, self.config.rules);
+    }
+
+    /// Runs one round, and returns the time until the next.
+    async fn round(&mut self) -> Result<Duration, String> {
+        let running = self.node.image().cluster.brokers.values().filter(|it| it.is_active()).map(|it| (it.id, Vec::new())).collect();
+        let reports = Arc::new(self.ask(running).await);
+        let Round { cancel, take_back, begin, elect, events, do_others_move } = self.decide(Arc::clone(&reports)).await?;
+        self.journal.tell(events, self.config.rules);
+        let changes = !(cancel.is_empty() && begin.is_empty() && elect.is_empty());
+        let (mut notes, unthrottled) = match self.throttle(&reports, do_others_move).await {
+            Ok(both) => both,
+            Err(failure) => {
+                begin.iter().for_each(|one| self.balancer.withdraw(&one.name));
+                return Err(failure);
+            }
+        };
+        notes.extend(stray_notes(&reports, &self.config));
+        self.take_back(take_back).await;
+        let has_begun = !begin.is_empty();
+        let begin = self.prepare(begin, &unthrottled).await;
+        let outcome = if changes { self.change(&cancel, begin, elect).await } else { Ok(()) };
+        self.journal.show(&self.balancer, self.config.rules, notes);
+        outcome?;
+        let is_busy = self.balancer.running().next().is_some() || (self.config.rules.acts() && !self.balancer.is_idle());
+        let partitions = self.node.image().topics.iter().map(|topic| topic.partition_count()).sum::<usize>() as u32;
+        let pause = match (has_begun, is_busy) {
+            (true, _) => SHORT_PAUSE.max(BUSY_PAUSE_EACH * partitions),
+            (_, true) => Timers::BUSY_PAUSE.max(BUSY_PAUSE_EACH * partitions),
+            _ => self.config.timers.idle_pause().max(IDLE_PAUSE_EACH * partitions),
+        };
+        Ok(self.balancer.next_timer(self.looked_at).map_or(pause, |at| pause.min(at.saturating_sub(self.now()))))
+    }
+
+    async fn decide(&mut self, reports: Arc<BTreeMap<i32, Report>>) -> Result<Round, String> {
+        let (mut balancer, mut meter) = (std::mem::take(&mut self.balancer), std::mem::take(&mut self.meter));
+        let (image, config, min_isr, now) = (self.node.image(), self.config.clone(), self.node.config().min_insync_replicas, self.now());
+        let decided = spawn_blocking(move || {
+            let cluster = survey::cluster((&image, &reports), &config, min_isr, &mut meter, now);
+            (balancer.round(now, &cluster), balancer, meter)
+        });
+        self.looked_at = now;
+        let (round, balancer, meter) = decided.await.map_err(|_| {
+            self.start_over();
+            "its plan has failed; please report this with the controller's log"
+        })?;
+        (self.balancer, self.meter) = (balancer, meter);
+        Ok(round)
+    }
+
+    async fn ask(&self, orders: BTreeMap<i32, Vec<(Name, String)>>) -> BTreeMap<i32, Report> {
+        let metadata_offset = self.node.image().provenance.offset;
+        let deletes_strays = self.stored.as_ref().filter(|_| self.config.deletes_strays()).map(stored_bits);
+        self.node.balancer_desk.ask(orders, deletes_strays, metadata_offset).await
+    }
+
+    async fn step(&self, step: BalancerStep) -> Result<BalancerOutcome, String> {
+        self.node.controller.balance(step).await.map_err(|code| format!("the controller answers {}", code.name()))
+    }
+
+    /// Gives all moves their throttles, and removes the others. Returns notes for the operator, and the
+    /// topics that have refused.
+    async fn throttle(
+        &self,
+        reports: &BTreeMap<i32, Report>,
+        do_others_move: bool,
+    ) -> Result<(Vec<String>, BTreeMap<String, String>), String> {
+        let moves = self.balancer.running().map(|(one, _)| one).collect();
+        let needs = Needs { moves, bytes_per_second: self.config.bytes_per_second, do_others_move };
+        let (changes, mut notes) = throttles::changes(&self.node.image(), reports, &needs);
+        if changes == Throttles::default() {
+            return Ok((notes, BTreeMap::new()));
+        }
+        let refused = self.step(BalancerStep::Throttle(changes)).await?.unthrottled;
+        notes.extend(refused.iter().map(|(topic, why)| format!("the topic {topic} takes no throttle, because {why}")));
+        Ok((notes, refused))
+    }
+
+    /// The balancer asks again if this has no effect.
+    async fn take_back(&self, replicas: Vec<(Name, i32, String)>) {
+        let mut orders = BTreeMap::<i32, Vec<(Name, String)>>::new();
+        replicas.into_iter().for_each(|(name, id, path)| orders.entry(id).or_default().push((name, path)));
+        if !orders.is_empty() {
+            self.ask(orders).await;
+        }
+    }
+
+    fn abandon(&mut self, one: Move, why: String) {
+        self.balancer.refused(self.now(), &one.name);
+        self.journal.end(one, Some(why));
+    }
+
+    /// Tells the brokers the directories of the copies. Returns the moves that can begin.
+    async fn prepare(&mut self, moves: Vec<Move>, unthrottled: &BTreeMap<String, String>) -> Vec<Move> {
+        if self.stored != Some(stored_settings(&self.node.image())) {
+            moves.iter().for_each(|one| self.balancer.withdraw(&one.name));
+            return Vec::new();
+        }
+        let (mut refusals, mut orders) = (BTreeMap::<Name, String>::new(), BTreeMap::<i32, Vec<(Name, String)>>::new());
+        for one in moves.iter().filter(|one| !one.copies.is_empty()) {
+            match unthrottled.get(&*one.name.topic) {
+                Some(why) => _ = refusals.insert(one.name.clone(), format!("the topic takes no throttle: {why}")),
+                None => {
+                    for (id, path) in one.copies.iter().filter_map(|copy| Some((copy.broker, copy.directory.clone()?))) {
+                        orders.entry(id).or_default().push((one.name.clone(), path));
+                    }
+                }
+            }
+        }
+        let reports = if orders.is_empty() { BTreeMap::new() } else { self.ask(orders.clone()).await };
+        for (id, directories) in orders {
+            for (at, (name, path)) in directories.into_iter().enumerate() {
+                // A broker that has no replica yet says so, and remembers the directory for it. One that is
+                // late may still carry out its order, so that move keeps its marks.
+                let code =
+                    reports.get(&id).and_then(|it| it.error_codes.get(at)).map_or(ErrorCode::None, |code| ErrorCode::from_code(*code));
+                if !matches!(code, ErrorCode::None | ErrorCode::ReplicaNotAvailable) {
+                    refusals.insert(name, format!("broker {id} answers {} for {path}", code.name()));
+                }
+            }
+        }
+        let (refused, ready): (Vec<Move>, Vec<Move>) = moves.into_iter().partition(|one| refusals.contains_key(&one.name));
+        for one in refused {
+            let why = refusals.remove(&one.name).unwrap_or_default();
+            self.abandon(one, why);
+        }
+        ready
+    }
+
+    /// If this fails, the moves may have begun or not. They keep their marks until the metadata says.
+    async fn change(&mut self, cancel: &[Name], begin: Vec<Move>, elect: Vec<Name>) -> Result<(), String> {
+        let step = BalancerStep::Move {
+            cancel: self.balancer.running().filter(|(one, _)| cancel.contains(&one.name)).map(|(one, _)| reassignment(one)).collect(),
+            begin: begin.iter().filter(|one| one.from != one.to).map(reassignment).collect(),
+            elect,
+            settings: Box::new(self.stored.clone().unwrap_or_default()),
+        };
+        let mut outcome = self.step(step).await?;
+        for one in begin {
+            if let Some(why) = outcome.refused.remove(&one.name) {
+                self.abandon(one, format!("the controller has refused it: {}", why.trim_end_matches('.')));
+            } else if outcome.outdated.contains(&one.name) {
+                self.balancer.withdraw(&one.name);
+            }
+        }
+        Ok(())
+    }
+}

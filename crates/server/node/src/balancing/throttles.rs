@@ -1,0 +1,97 @@
+//! Compares the throttles in the metadata with those that the balancer's moves need.
+//!
+//! Nothing is remembered: the [`marks`] say which throttles are the balancer's. So a new controller
+//! cleans up after the last one, and a throttle that somebody has removed is set again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_balance::Move;
+use ottla_balance::marks::{self, DIRECTORY, LISTS, OF_CONTROLLER, SIDES, Side};
+use ottla_control_plane::balancing::poll::Report;
+use ottla_controller::balancer::Throttles;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_wire::internal::Collect;
+
+/// What stands before the broker in the entry for a move between its directories.
+const OF_SHIFT: &str = "0";
+
+/// Returns each broker that sends or receives a copy of a move.
+fn sides(one: &Move) -> impl Iterator<Item = (i32, Side)> {
+    let shifts = one.copies.iter().filter(|it| one.from.contains(&it.broker)).map(|it| (it.broker, DIRECTORY));
+    marks::senders_and_receivers(&one.from, &one.to).into_iter().chain(shifts)
+}
+
+/// Returns each list of throttled replicas, with its topic and its name.
+fn lists(image: &MetadataImage) -> impl Iterator<Item = (&str, &'static str, &str)> {
+    let topics = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Topic);
+    topics.flat_map(|(topic, configs)| {
+        LISTS.into_iter().filter_map(move |list| Some((topic.name.as_str(), list, configs.get(list)?.as_str())))
+    })
+}
+
+/// Returns the rates that a balancer has set, also on brokers that have been unregistered since.
+fn own_rates(image: &MetadataImage) -> impl Iterator<Item = (i32, &'static str)> {
+    let brokers = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Broker);
+    brokers.flat_map(|(broker, configs)| {
+        let is_own = |side: &Side| configs.get(side.rate).is_some_and(|rate| marks::mark(rate) == OF_CONTROLLER);
+        SIDES.into_iter().filter(is_own).filter_map(|side| Some((broker.name.parse().ok()?, side.rate)))
+    })
+}
+
+/// Returns the broker of an entry if it may still move that replica between its directories. Only its
+/// report can tell.
+fn unreported_shift(image: &MetadataImage, reports: &BTreeMap<i32, Report>, topic: &str, entry: &str) -> Option<i32> {
+    let (partition, id) = marks::numbers(entry).filter(|_| entry.split_once(':').is_some_and(|(_, id)| marks::mark(id) == OF_SHIFT))?;
+    let has_reported = image.cluster.is_active(id) && reports.get(&id).is_some_and(|it| !it.directories.is_empty());
+    (!has_reported && image.topics.partition(topic, partition)?.replicas.contains(&id)).then_some(id)
+}
+
+/// Returns whether a balancer has left throttles, and so perhaps moves.
+pub(super) fn are_left(image: &MetadataImage) -> bool {
+    own_rates(image).next().is_some() || lists(image).any(|(.., list)| marks::entries(list).any(|it| marks::is_own(OF_CONTROLLER, it)))
+}
+
+pub(super) struct Needs<'a> {
+    pub(super) moves: Vec<&'a Move>,
+    pub(super) bytes_per_second: u64,
+    pub(super) do_others_move: bool,
+}
+
+/// Returns the changes, and a note on each rate of somebody else that counts instead of the balancer's.
+pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, needs: &Needs<'_>) -> (Throttles, Vec<String>) {
+    let (mut changes, mut rates, mut notes) = (Throttles::default(), BTreeSet::new(), Vec::new());
+    for one in needs.moves.iter().filter(|one| image.topics.topic(&one.name.topic).is_some()) {
+        for (id, side) in sides(one) {
+            let entry = format!("{OF_CONTROLLER}{}:{}{id}", one.name.partition, if side == DIRECTORY { OF_SHIFT } else { "" });
+            changes.lists.entry((one.name.topic.to_string(), side.replicas)).or_default().insert(entry);
+            rates.extend((side == DIRECTORY || image.cluster.is_active(id)).then_some((id, side.rate)));
+        }
+    }
+    for (topic, name, list) in lists(image) {
+        let own: BTreeSet<String> = marks::entries(list).filter(|it| marks::is_own(OF_CONTROLLER, it)).map(str::to_owned).collect_set();
+        let key = (topic.to_owned(), name);
+        let wanted = changes.lists.entry(key.clone()).or_default();
+        for (entry, id) in own.iter().filter_map(|entry| Some((entry, unreported_shift(image, reports, topic, entry)?))) {
+            wanted.insert(entry.clone());
+            rates.insert((id, DIRECTORY.rate));
+        }
+        if *wanted == own {
+            changes.lists.remove(&key);
+        }
+    }
+    // Somebody else's moves may rely on the rates.
+    changes.rates.extend(own_rates(image).filter(|rate| !needs.do_others_move && !rates.contains(rate)).map(|rate| (rate, None)));
+    let wanted = format!("{OF_CONTROLLER}{}", needs.bytes_per_second);
+    for (id, name) in rates {
+        let present = image.configs.value(&ConfigResource::broker(id), name);
+        let (own, foreign) = (present.filter(|it| marks::mark(it) == OF_CONTROLLER), present.filter(|it| marks::mark(it) != OF_CONTROLLER));
+        let is_in_file = name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
+        if is_in_file || foreign.or(image.configs.value(&ConfigResource::broker_default(), name)).is_some() {
+            notes.push(format!("broker {id} has its own {name}, which counts instead of balancer.throttle.bytes.per.second"));
+            changes.rates.extend(own.map(|_| ((id, name), None)));
+        } else if own != Some(&wanted) {
+            changes.rates.insert((id, name), Some(wanted.clone()));
+        }
+    }
+    (changes, notes)
+}

@@ -1,0 +1,56 @@
+//! Tells the active controller where this controller listens and which features it supports,
+//! whenever the metadata does not say so. Source: Kafka's `ControllerRegistrationManager`, KIP-919.
+//!
+//! A controller that becomes active registers itself, so this is for all others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_data_plane::context::Node;
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_server_common::tasks::is_stopping;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::ControllerRegistrationRequest;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+/// The pause after the first failed attempt. It doubles up to the longest one.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+
+/// Keeps this controller registered until the node stops.
+pub(crate) async fn run(node: Arc<Node>, registration: ControllerRegistrationRequest) {
+    let mut shutdown = node.shutdown_signal();
+    tokio::select! {
+        biased;
+        _ = shutdown.wait_for(is_stopping) => {}
+        () = keep_registered(&node, registration) => {}
+    }
+}
+
+async fn keep_registered(Node { controller, metadata, .. }: &Node, registration: ControllerRegistrationRequest) {
+    let mut pause = FIRST_PAUSE;
+    loop {
+        metadata.wait_for(|image| is_missing(image, &registration)).await;
+        let response = controller.register_controller(registration.clone()).await;
+        let code = ErrorCode::from_code(response.error_code);
+        if code.is_error() {
+            warn!("this controller is not registered yet: {}", code.name());
+            sleep(pause).await;
+            pause = (2 * pause).min(LONGEST_PAUSE);
+        } else {
+            info!("registered as controller {}", registration.controller_id);
+            // No image shows a registration that somebody removes at once.
+            let _ = timeout(LONGEST_PAUSE, metadata.wait_for(|image| !is_missing(image, &registration))).await;
+            pause = FIRST_PAUSE;
+        }
+    }
+}
+
+/// Returns whether the cluster wants the registration of this process and does not have it.
+fn is_missing(image: &MetadataImage, registration: &ControllerRegistrationRequest) -> bool {
+    let is_wanted = image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_controller_registration());
+    let known = image.cluster.controllers.get(&registration.controller_id);
+    is_wanted && known.is_none_or(|known| known.incarnation_id != registration.incarnation_id)
+}

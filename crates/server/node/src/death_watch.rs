@@ -1,0 +1,307 @@
+//! How the active controller notices at once that the process of a broker has ended. Kafka waits
+//! until the broker's session runs out, and its partitions have no leader for that time.
+//!
+//! Silence proves nothing, because the broker may be slow or cut off. Nor does a refused connection
+//! alone, because a firewall or a load balancer refuses for living brokers too. So a session ends
+//! early only if all of this holds:
+//!
+//! 1. The broker's listener has accepted a connection of this node since the broker registered.
+//! 2. The connection for its heartbeats has closed. A new controller has seen none yet; it suspects
+//!    only the broker on the node that led before, if that node's controller port refuses too.
+//! 3. The listener refuses twice, and no heartbeat has come meanwhile.
+//! 4. The listeners of the brokers that do send heartbeats do not refuse as well.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_control_plane::config::DEATH_WATCH_ENABLE;
+use ottla_control_plane::quorum::{Address, QuorumLeader};
+use ottla_controller::operation::EndedBroker;
+use ottla_data_plane::context::Node;
+use ottla_log::metadata::image::{BrokerRegistration, Endpoint, MetadataImage};
+use ottla_server_common::tasks::is_stopping;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::net::{TcpStream, lookup_host};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::{info, warn};
+
+/// How long a broker may take to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long to wait before the second attempt after a refused connection.
+const SECOND_ATTEMPT: Duration = Duration::from_millis(10);
+/// How many living brokers are compared with one that refuses, and how long each may take.
+const WITNESSES: usize = 3;
+const WITNESS_TIMEOUT: Duration = Duration::from_millis(100);
+/// The pause before the same broker is looked at again. It doubles up to the longest one, for a
+/// suspect and for a broker that cannot be reached.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_SUSPECT_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_UNREACHED_PAUSE: Duration = Duration::from_secs(30);
+/// The log says that a broker is not watched when the pause has grown to this.
+const WARNING_PAUSE: Duration = Duration::from_secs(2);
+
+/// What a broker's listener does with a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Listener {
+    Accepts,
+    Refuses,
+    /// There is no answer, or one that says nothing about the process.
+    Unknown,
+}
+
+/// A process of a broker, by its id and its epoch.
+type Process = (i32, i64);
+
+/// What the watch knows of one process.
+struct Watched {
+    /// The listener that has accepted a connection; `None` while the broker is not watched.
+    address: Option<Address>,
+    is_probed: bool,
+    next_probe: Instant,
+    pause: Duration,
+    has_warned: bool,
+}
+
+impl Watched {
+    fn hurry(&mut self) {
+        (self.next_probe, self.pause) = (Instant::now(), FIRST_PAUSE);
+    }
+}
+
+/// The result of a probe.
+enum Probed {
+    /// The listener of a broker that was not watched yet, if one accepts.
+    Reached(Option<Address>),
+    /// A suspect was looked at, and its session was ended if its process has.
+    Examined { has_ended: bool },
+}
+
+struct Watch {
+    node: Arc<Node>,
+    leader: QuorumLeader,
+    /// The last other node that led the quorum.
+    predecessor: Option<QuorumLeader>,
+    brokers: BTreeMap<Process, Watched>,
+    probes: JoinSet<(Process, Probed)>,
+}
+
+/// Watches the other brokers of the cluster until the node stops.
+pub(crate) async fn run(node: Arc<Node>) {
+    if !node.config().has_death_watch() {
+        return info!("{DEATH_WATCH_ENABLE}=false: a broker that dies is fenced after broker.session.timeout.ms");
+    }
+    let (mut images, mut leader, mut shutdown) = (node.metadata.subscribe(), node.controller.leader(), node.shutdown_signal());
+    let unknown = QuorumLeader { id: -1, epoch: -1, address: None };
+    let mut watch = Watch { node: Arc::clone(&node), leader: unknown, predecessor: None, brokers: BTreeMap::new(), probes: JoinSet::new() };
+    loop {
+        watch.follow_leader(&leader.borrow_and_update());
+        let image = Arc::clone(&images.borrow_and_update());
+        watch.follow_brokers(&image);
+        let next_probe = watch.probe(&image);
+        let next = async {
+            match next_probe {
+                Some(at) => sleep_until(at).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(is_stopping) => return,
+            () = node.heartbeat_connections.ended() => {
+                watch.brokers.values_mut().filter(|watched| watched.address.is_some()).for_each(Watched::hurry);
+            }
+            Ok(()) = leader.changed() => {}
+            Some(Ok((process, probed))) = watch.probes.join_next() => watch.note(process, probed),
+            Ok(()) = images.changed() => {}
+            () = next => {}
+        }
+    }
+}
+
+impl Watch {
+    fn is_active(&self) -> bool {
+        self.leader.id == self.node.node_id()
+    }
+
+    fn follow_leader(&mut self, leader: &QuorumLeader) {
+        if *leader == self.leader {
+            return;
+        }
+        let last = std::mem::replace(&mut self.leader, leader.clone());
+        if last.id >= 0 {
+            self.predecessor = Some(last).filter(|last| last.id != self.node.node_id());
+        }
+        self.node.heartbeat_connections.forget_lost();
+        if self.is_active() {
+            // The network may have changed since this node last looked.
+            let predecessor = self.predecessor.as_ref().map(|leader| leader.id);
+            for (&(id, _), watched) in &mut self.brokers {
+                watched.address.take_if(|_| Some(id) != predecessor);
+                watched.hurry();
+            }
+        }
+    }
+
+    fn follow_brokers(&mut self, image: &MetadataImage) {
+        self.brokers.retain(|&(id, epoch), _| image.cluster.broker(id).is_some_and(|broker| broker.epoch == epoch && !broker.fenced));
+        for broker in image.cluster.brokers.values().filter(|broker| broker.id != self.node.node_id() && !broker.fenced) {
+            let new = || Watched { address: None, is_probed: false, next_probe: Instant::now(), pause: FIRST_PAUSE, has_warned: false };
+            self.brokers.entry((broker.id, broker.epoch)).or_insert_with(new);
+        }
+    }
+
+    /// Begins the probes that are due, and returns when the next one is.
+    fn probe(&mut self, image: &MetadataImage) -> Option<Instant> {
+        let connections = &self.node.heartbeat_connections;
+        let predecessor = |id: i32| self.predecessor.as_ref().filter(|leader| leader.id == id && !connections.has(id))?.address.clone();
+        let mut begun = BTreeSet::new();
+        let mut next: Option<Instant> = None;
+        for (&process, watched) in self.brokers.iter().filter(|(_, watched)| !watched.is_probed) {
+            let (id, _) = process;
+            let is_suspect = self.is_active() && (connections.is_lost(id) || predecessor(id).is_some());
+            if watched.address.is_some() && !is_suspect {
+                continue;
+            }
+            if watched.next_probe > Instant::now() {
+                next = Some(next.map_or(watched.next_probe, |next| next.min(watched.next_probe)));
+                continue;
+            }
+            begun.insert(process);
+            let Some(address) = watched.address.clone() else {
+                let addresses = image.cluster.broker(id).map(|broker| addresses(&self.node, broker)).unwrap_or_default();
+                self.probes.spawn(async move { (process, Probed::Reached(first_accepting(addresses).await)) });
+                continue;
+            };
+            let ports = [address].into_iter().chain(predecessor(id).filter(|_| !connections.is_lost(id))).collect();
+            let living = self.brokers.iter().filter(|((id, _), _)| connections.has(*id));
+            let witnesses = living.filter_map(|(&(id, _), watched)| Some((id, watched.address.clone()?))).take(WITNESSES).collect();
+            let node = Arc::clone(&self.node);
+            self.probes.spawn(async move { (process, Probed::Examined { has_ended: examine(&node, process, ports, witnesses).await }) });
+        }
+        self.brokers.iter_mut().filter(|(process, _)| begun.contains(process)).for_each(|(_, watched)| watched.is_probed = true);
+        next
+    }
+
+    fn note(&mut self, process: Process, probed: Probed) {
+        let Some(watched) = self.brokers.get_mut(&process) else { return };
+        let (id, _) = process;
+        watched.is_probed = false;
+        watched.next_probe = Instant::now() + watched.pause;
+        match probed {
+            // The image shows the fencing soon. Until then only a listener that accepts counts.
+            Probed::Examined { has_ended: true } => watched.address = None,
+            Probed::Examined { has_ended: false } => watched.pause = (2 * watched.pause).min(LONGEST_SUSPECT_PAUSE),
+            Probed::Reached(None) => {
+                watched.pause = (2 * watched.pause).min(LONGEST_UNREACHED_PAUSE);
+                if watched.pause >= WARNING_PAUSE && !std::mem::replace(&mut watched.has_warned, true) {
+                    warn!(
+                        "this controller cannot connect to broker {id}, so it would notice its death only after \
+                         broker.session.timeout.ms; let it reach the broker's advertised listener, or set {DEATH_WATCH_ENABLE}=false"
+                    );
+                }
+            }
+            Probed::Reached(address) => {
+                watched.address = address;
+                watched.hurry();
+                if std::mem::take(&mut watched.has_warned) {
+                    info!("this controller can connect to broker {id} now, and would notice its death at once");
+                }
+            }
+        }
+    }
+}
+
+/// Returns where the other brokers reach this one. A controller need not know the name of that
+/// listener; any other one closes with the process too.
+fn addresses(node: &Node, broker: &BrokerRegistration) -> Vec<Address> {
+    let address = |endpoint: &Endpoint| (endpoint.host.clone(), endpoint.port);
+    let named = broker.listener(&node.config().inter_broker_listener_name);
+    let mut addresses: Vec<Address> = named.map(address).into_iter().collect();
+    addresses.extend(broker.listeners.iter().filter(|endpoint| named.is_none_or(|named| named.name != endpoint.name)).map(address));
+    addresses
+}
+
+async fn first_accepting(addresses: Vec<Address>) -> Option<Address> {
+    for address in addresses {
+        if connect(&address, CONNECT_TIMEOUT).await == Listener::Accepts {
+            return Some(address);
+        }
+    }
+    None
+}
+
+/// Ends the session of a suspect if all its `ports` refuse, and the network does not refuse the
+/// `witnesses` too. Returns whether it did.
+async fn examine(node: &Node, (broker_id, broker_epoch): Process, ports: Vec<Address>, witnesses: Vec<(i32, Address)>) -> bool {
+    for address in &ports {
+        if listener(address).await != Listener::Refuses {
+            return false;
+        }
+    }
+    let mut is_network = false;
+    for (id, address) in &witnesses {
+        // A witness may have died together with the suspect.
+        if node.heartbeat_connections.has(*id) {
+            is_network = connect(address, WITNESS_TIMEOUT).await == Listener::Refuses;
+            if !is_network {
+                break;
+            }
+        }
+    }
+    if is_network || node.heartbeat_connections.has(broker_id) {
+        return false;
+    }
+    // A new leader may have to wait until it is active.
+    if node.controller.end_session(EndedBroker { broker_id, broker_epoch: Some(broker_epoch) }).await == ErrorCode::None {
+        info!("the process of broker {broker_id} has ended: nobody listens on its port any more");
+        return true;
+    }
+    false
+}
+
+/// Tries to connect, twice if the first connection is refused.
+async fn listener(address: &Address) -> Listener {
+    match connect(address, CONNECT_TIMEOUT).await {
+        Listener::Refuses => {
+            sleep(SECOND_ATTEMPT).await;
+            connect(address, CONNECT_TIMEOUT).await
+        }
+        other => other,
+    }
+}
+
+/// A name can have several addresses. All of them must refuse.
+async fn connect((host, port): &Address, limit: Duration) -> Listener {
+    let attempt = async {
+        let Ok(addresses) = lookup_host((host.as_str(), *port)).await else { return Listener::Unknown };
+        let mut result = Listener::Unknown;
+        for address in addresses {
+            match TcpStream::connect(address).await {
+                Ok(_) => return Listener::Accepts,
+                Err(error) if error.kind() == ErrorKind::ConnectionRefused => result = Listener::Refuses,
+                Err(_) => return Listener::Unknown,
+            }
+        }
+        result
+    };
+    timeout(limit, attempt).await.unwrap_or(Listener::Unknown)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_port_refuses_once_nobody_listens_there() {
+        let open = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+        let address = ("127.0.0.1".to_owned(), open.local_addr().expect("bound").port());
+        assert_eq!(listener(&address).await, Listener::Accepts, "nobody accepts the connection, but the port is open");
+        drop(open);
+        assert_eq!(listener(&address).await, Listener::Refuses);
+    }
+}

@@ -1,0 +1,37 @@
+//! AlterClientQuotas, versions 0-1: sets and removes the quotas of users, clients and IP addresses.
+//! The controller decides; this handler only looks up host names for it. Source:
+//! `ClientQuotaControlManager.alterClientQuotas`.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ottla_controller::quotas::IP;
+use ottla_data_plane::context::Node;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+
+/// The number of host names that this handler looks up for one request. Real requests name far
+/// fewer; the limit bounds the work that a malicious one can cause.
+const MAX_LOOKUPS: usize = 64;
+
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
+    let addresses = request.entries.iter().flat_map(|entry| &entry.entity).filter(|part| part.entity_type == IP);
+    let names: BTreeSet<&String> = addresses.filter_map(|part| part.entity_name.as_ref()).filter(|name| !name.is_empty()).collect_set();
+    let mut unresolvable = BTreeSet::new();
+    let mut lookups = 0;
+    for name in names {
+        if name.parse::<IpAddr>().is_ok() {
+            continue;
+        }
+        lookups += 1;
+        if lookups > MAX_LOOKUPS || !resolves(name).await {
+            unresolvable.insert(name.clone());
+        }
+    }
+    node.controller.on_behalf_of(ctx).alter_client_quotas(request, unresolvable).await
+}
+
+async fn resolves(name: &str) -> bool {
+    tokio::net::lookup_host((name, 0)).await.is_ok_and(|mut addresses| addresses.next().is_some())
+}

@@ -1,0 +1,10 @@
+//! AlterPartition, versions 2-3: the leader of partitions asks for other in-sync replicas. The
+//! controller decides. Source: `ControllerApis.handleAlterPartitionRequest`.
+
+use ottla_data_plane::context::Node;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
+
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterPartitionRequest) -> AlterPartitionResponse {
+    node.controller.on_behalf_of(ctx).alter_partition(request).await
+}

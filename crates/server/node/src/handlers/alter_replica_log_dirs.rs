@@ -1,0 +1,83 @@
+//! AlterReplicaLogDirs, versions 1-2: moves replicas of this broker between its log directories
+//! (KIP-113). Source: `ReplicaManager.alterReplicaLogDirs`.
+//!
+//! The response only says that a move has begun, or that the replica is already in the directory.
+//! [`crate::node::replica_moves`] does the work. If this broker does not have the replica
+//! yet, the response has an error, but the broker remembers the directory and later creates the
+//! replica there.
+//!
+//! Differs: a request without directories can start a scrub ([`report`]), or have the logs of a
+//! deleted topic built ([`Prepare`]).
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_data_plane::context::Broker;
+use ottla_log::internal::damage::report;
+use ottla_log::storage::log_dirs::MoveError;
+use ottla_server_common::request_context::RequestContext;
+use ottla_tiered_storage::backup::topic::Prepare;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
+use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
+use tracing::warn;
+
+use crate::backup::deleted_topic;
+
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    _ctx: &RequestContext,
+    request: AlterReplicaLogDirsRequest,
+) -> AlterReplicaLogDirsResponse {
+    if request.dirs.is_empty() && report::is_requested(&request.unknown_tagged_fields) {
+        let unknown_tagged_fields = broker.damage_report().await.to_fields();
+        broker.replicas.host().repairs.scrubs_requested.send_modify(|requests| *requests += 1);
+        return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
+    }
+    if let Some(prepare) = Prepare::from_fields(&request.unknown_tagged_fields).filter(|_| request.dirs.is_empty()) {
+        let unknown_tagged_fields = deleted_topic::prepare(broker, prepare).to_fields();
+        return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
+    }
+    let broker = Arc::clone(broker);
+    let results = tokio::task::spawn_blocking(move || {
+        let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
+        for dir in request.dirs {
+            for topic in dir.topics {
+                let partitions = results.entry(topic.name.clone()).or_default();
+                for partition_index in topic.partitions {
+                    let error_code = begin(&broker, TopicPartition::new(topic.name.clone(), partition_index), Path::new(&dir.path)).code();
+                    partitions.push(AlterReplicaLogDirPartitionResult { partition_index, error_code, ..Default::default() });
+                }
+            }
+        }
+        broker.replica_moves.notify_one();
+        results
+    });
+    let results = results.await.unwrap_or_default().into_iter();
+    let results = results.map(|(topic_name, partitions)| AlterReplicaLogDirTopicResult { topic_name, partitions, ..Default::default() });
+    AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
+}
+
+/// Begins a move. It blocks until the log cleaner has released the log.
+pub(crate) fn begin(broker: &Broker, topic_partition: TopicPartition, path: &Path) -> ErrorCode {
+    let known = broker.replicas.partition(&topic_partition.topic, topic_partition.partition);
+    let begun = broker.replicas.log_dirs().begin_move(&topic_partition, path);
+    match (begun, known) {
+        (Ok(_), Ok(_)) => ErrorCode::None,
+        (Ok(_) | Err(MoveError::NoReplica), Err(ErrorCode::NotLeaderOrFollower)) => ErrorCode::ReplicaNotAvailable,
+        (Ok(_) | Err(MoveError::NoReplica), Err(error_code)) => error_code,
+        (Err(error), _) => {
+            warn!(%topic_partition, path = %path.display(), "a replica cannot be moved: {error}");
+            match error {
+                MoveError::UnknownDirectory(_) => ErrorCode::LogDirNotFound,
+                MoveError::Cordoned => ErrorCode::InvalidReplicaAssignment,
+                MoveError::NameTooLong => ErrorCode::InvalidTopicException,
+                MoveError::NoReplica => ErrorCode::ReplicaNotAvailable,
+                MoveError::Offline | MoveError::LogDirs(_) => ErrorCode::KafkaStorageError,
+                MoveError::Copy(_) => ErrorCode::UnknownServerError,
+            }
+        }
+    }
+}

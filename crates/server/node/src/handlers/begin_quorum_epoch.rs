@@ -1,0 +1,37 @@
+//! BeginQuorumEpoch, versions 0-1: tells this node who leads the quorum.
+//! Source: `KafkaRaftClient.handleBeginQuorumEpochRequest`.
+
+use ottla_control_plane::quorum::Announcement;
+use ottla_data_plane::context::Node;
+use ottla_log::raft::voters::ReplicaKey;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::begin_quorum_epoch_response::{NodeEndpoint, PartitionData, TopicData};
+use ottla_wire::protocol::messages::{BeginQuorumEpochRequest, BeginQuorumEpochResponse};
+
+use crate::quorum_parts::{leader_endpoint, metadata_partition};
+
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BeginQuorumEpochRequest) -> BeginQuorumEpochResponse {
+    let refused = |error: ErrorCode| BeginQuorumEpochResponse { error_code: error.code(), ..Default::default() };
+    if node.is_other_cluster(request.cluster_id.as_deref()) {
+        return refused(ErrorCode::InconsistentClusterId);
+    }
+    let Some(partition) = metadata_partition!(request) else { return refused(ErrorCode::InvalidRequest) };
+    let announcement = Announcement {
+        leader_id: partition.leader_id,
+        epoch: partition.leader_epoch,
+        address: request.leader_endpoints.first().map(|endpoint| (endpoint.host.clone(), endpoint.port)),
+        voter: (request.voter_id >= 0).then_some(ReplicaKey { id: request.voter_id, directory_id: partition.voter_directory_id }),
+    };
+    let answered = node.controller.leader_announced(announcement).await;
+    let Some(answered) = answered else { return refused(ErrorCode::BrokerNotAvailable) };
+    let leader_id = answered.answer.leader_id.unwrap_or(-1);
+    let partition =
+        PartitionData { error_code: answered.answer.error.code(), leader_id, leader_epoch: answered.answer.epoch, ..Default::default() };
+    BeginQuorumEpochResponse {
+        topics: vec![TopicData { topic_name: CLUSTER_METADATA.to_owned(), partitions: vec![partition], ..Default::default() }],
+        node_endpoints: leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address),
+        ..Default::default()
+    }
+}

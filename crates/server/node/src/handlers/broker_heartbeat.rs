@@ -1,0 +1,22 @@
+//! BrokerHeartbeat, versions 0-2: a broker reports that it is alive and how far it has read the
+//! metadata, and learns whether it is fenced and may stop. The controller decides. Source:
+//! `ControllerApis.handleBrokerHeartBeatRequest`.
+
+use ottla_data_plane::context::Node;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
+    let broker_id = request.broker_id;
+    // A broker whose response waits for a slow commit is alive too.
+    let is_registered = node.image().cluster.broker(broker_id).is_some_and(|broker| broker.epoch == request.broker_epoch);
+    if is_registered {
+        node.heartbeat_connections.heard(broker_id, &ctx.connection);
+    }
+    let response = node.controller.on_behalf_of(ctx).heartbeat(request).await;
+    if !is_registered && response.error_code == ErrorCode::None.code() {
+        node.heartbeat_connections.heard(broker_id, &ctx.connection);
+    }
+    response
+}

@@ -1,0 +1,56 @@
+//! CreateTopics, versions 2-7: creates topics with their partitions, replicas and configs. The
+//! controller decides everything, and also refuses names that appear twice and the name of the
+//! metadata log. Source: `ControllerApis.createTopics`.
+//!
+//! When the client receives the response, this broker already serves the new partitions that it
+//! leads.
+
+use ottla_controller::api_error::ApiError;
+use ottla_controller::topics::{failed, repeated};
+use ottla_data_plane::access::{Access, Resource};
+use ottla_data_plane::context::Node;
+use ottla_server_common::request_context::RequestContext;
+use ottla_tiered_storage::backup::topic::Commit;
+use ottla_wire::common::topic_name::CLUSTER_METADATA;
+use ottla_wire::protocol::acls::AclOperation::{Alter, Create, DescribeConfigs};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use ottla_wire::protocol::messages::create_topics_response::CreatableTopicResult;
+use ottla_wire::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+
+/// From this version on the controller refuses a client that has used up its quota (KIP-599).
+const STRICT_QUOTA_SINCE: i16 = 6;
+
+/// A restore names the id of the topic, and so could reach the records of any deleted one.
+pub(super) fn is_restore(topic: &CreatableTopic) -> bool {
+    topic.configs.iter().any(|config| config.name == Commit::CONFIG)
+}
+
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let access = node.access(ctx);
+    let mut denied = take_denied(access.or_on_cluster(Create), &mut request);
+    let restores = request.topics.extract_if(.., |topic| is_restore(topic) && !access.may(Alter, Resource::CLUSTER));
+    denied.extend(restores.map(|topic| failed(&topic.name, ApiError::generic(ErrorCode::ClusterAuthorizationFailed))));
+    let quota = node.quotas.partition_changes(ctx, STRICT_QUOTA_SINCE);
+    let mut response = node.controller.on_behalf_of(ctx).create_topics(request, quota).await;
+    for topic in response.topics.iter_mut().filter(|topic| topic.error_code == ErrorCode::None.code()) {
+        if let Err(error) = access.quietly().check(DescribeConfigs, Resource::topic(&topic.name)) {
+            topic.topic_config_error_code = error.code();
+            (topic.num_partitions, topic.replication_factor, topic.configs) = (-1, -1, Some(Vec::new()));
+        }
+    }
+    response.topics.extend(denied);
+    response
+}
+
+/// Removes the topics that the client may not create, and returns their results. The names that the
+/// controller refuses to everybody stay.
+fn take_denied(access: Access<'_>, request: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
+    if !access.is_restricted() {
+        return Vec::new();
+    }
+    let repeated = repeated(request.topics.iter().map(|topic| topic.name.clone()));
+    let is_denied = |name: &str| !repeated.contains(name) && name != CLUSTER_METADATA && !access.may(Create, Resource::topic(name));
+    let denied = request.topics.extract_if(.., |topic| is_denied(&topic.name));
+    denied.map(|topic| failed(&topic.name, ApiError::new(ErrorCode::TopicAuthorizationFailed, "Authorization failed."))).collect()
+}

@@ -1,0 +1,124 @@
+//! DeleteRecords, versions 0-2: moves the start of partitions' logs forward (KIP-107). Sources:
+//! `KafkaApis.handleDeleteRecordsRequest`, `ReplicaManager.deleteRecords`.
+//!
+//! Offset -1 means the high watermark. The broker refuses topics that are only compacted or
+//! protected with POLICY_VIOLATION, and internal topics with INVALID_TOPIC_EXCEPTION, because
+//! coordinators prune their own topics. The broker answers when all replicas whose brokers are alive
+//! have moved their log's start, or with REQUEST_TIMED_OUT.
+//!
+//! Differs: a tiered partition also waits until the store has the new start, and answers
+//! KAFKA_STORAGE_ERROR if that fails. A compacted one waits briefly for its backup.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_data_plane::access::Resource;
+use ottla_data_plane::context::Broker;
+use ottla_replication::partition::Partition;
+use ottla_replication::waiters::Waiter;
+use ottla_server_common::request_context::RequestContext;
+use ottla_server_common::side_by_side::side_by_side;
+use ottla_wire::common::topic_name;
+use ottla_wire::protocol::acls::AclOperation::Delete;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
+use ottla_wire::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+
+/// A partition whose followers or whose store still have the deleted records.
+#[derive(Clone)]
+struct Pending {
+    partition: Arc<Partition>,
+    topic_at: usize,
+    partition_at: usize,
+    offset: i64,
+}
+
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    let image = broker.image();
+    let mut topics: Vec<DeleteRecordsTopicResult> = Vec::with_capacity(request.topics.len());
+    let (mut pending, mut tiered) = (Vec::new(), Vec::new());
+    let mut concerns_backup = false;
+    for topic in request.topics {
+        let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
+        let is_allowed = broker.access(ctx).may(Delete, Resource::topic(&result.name));
+        let is_protected = is_allowed && image.topics.topic(&result.name).is_some() && is_protected(broker, &result.name);
+        for wanted in topic.partitions {
+            let deleted = match image.topics.partition(&result.name, wanted.partition_index) {
+                _ if !is_allowed => Err(ErrorCode::TopicAuthorizationFailed),
+                None => Err(ErrorCode::UnknownTopicOrPartition),
+                Some(_) if topic_name::is_internal(&result.name) => Err(ErrorCode::InvalidTopicException),
+                Some(_) if is_protected => Err(ErrorCode::PolicyViolation),
+                Some(_) => broker.replicas.partition(&result.name, wanted.partition_index).and_then(|partition| {
+                    let offset = partition.delete_records(wanted.offset)?;
+                    let (log, low_watermark) = (partition.log()?, partition.low_watermark()?);
+                    let deletion = Pending { partition, topic_at: topics.len(), partition_at: result.partitions.len(), offset };
+                    if log.is_tiered() {
+                        tiered.push(deletion.clone());
+                    } else {
+                        concerns_backup |= log.config().cleanup_policy.compact;
+                    }
+                    if low_watermark < offset {
+                        pending.push(deletion);
+                    }
+                    Ok(low_watermark)
+                }),
+            };
+            result.partitions.push(result_of(wanted.partition_index, deleted));
+        }
+        topics.push(result);
+    }
+    let timeout_ms = request.timeout_ms;
+    let backup = async {
+        if let Some(backups) = broker.backups.as_ref().filter(|_| concerns_backup) {
+            backups.store_log_starts(Duration::from_millis(u64::try_from(timeout_ms / 2).unwrap_or(0))).await;
+        }
+    };
+    let store = side_by_side(tiered, |deletion: Pending| async move {
+        let error = Box::pin(broker.tiering.as_ref()?.confirm_deletion(&deletion.partition, deletion.offset)).await.err()?;
+        Some((deletion, error))
+    });
+    let (unconfirmed, (), ()) = tokio::join!(store, backup, wait_for_replicas(&mut topics, pending, timeout_ms));
+    for (deletion, error) in unconfirmed.into_iter().flatten() {
+        let result = &mut topics[deletion.topic_at].partitions[deletion.partition_at];
+        *result = result_of(result.partition_index, Err(error));
+    }
+    DeleteRecordsResponse { topics, ..Default::default() }
+}
+
+/// Also logs the rule, because the response has no place for a message.
+fn is_protected(broker: &Broker, topic: &str) -> bool {
+    let checked = broker.config().topic_policy.check_loss(topic, "its records cannot be deleted");
+    checked.map_err(|refusal| tracing::warn!("refused DeleteRecords: {}", refusal.message.unwrap_or_default())).is_err()
+}
+
+fn result_of(partition_index: i32, low_watermark: Result<i64, ErrorCode>) -> DeleteRecordsPartitionResult {
+    DeleteRecordsPartitionResult {
+        partition_index,
+        low_watermark: *low_watermark.as_ref().unwrap_or(&-1),
+        error_code: low_watermark.err().map_or(0, ErrorCode::code),
+        ..Default::default()
+    }
+}
+
+/// Waits until all followers have deleted the records too, or until the time is up.
+async fn wait_for_replicas(topics: &mut [DeleteRecordsTopicResult], mut pending: Vec<Pending>, timeout_ms: i32) {
+    let waiter = Waiter::new();
+    let _registrations: Vec<_> = pending.iter().map(|pending| pending.partition.register(&waiter)).collect();
+    let deadline = tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    let mut is_over = false;
+    while !pending.is_empty() {
+        pending.retain(|pending| {
+            let low_watermark = match pending.partition.low_watermark() {
+                Ok(low_watermark) if low_watermark < pending.offset && !is_over => return true,
+                Ok(low_watermark) if low_watermark < pending.offset => Err(ErrorCode::RequestTimedOut),
+                low_watermark => low_watermark,
+            };
+            let result = &mut topics[pending.topic_at].partitions[pending.partition_at];
+            *result = result_of(result.partition_index, low_watermark);
+            false
+        });
+        if !pending.is_empty() {
+            is_over = tokio::time::timeout_at(deadline, waiter.woken()).await.is_err();
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! DeleteShareGroupState, version 0: deletes the state of a share group in partitions. Source:
+//! `KafkaApis.handleDeleteShareGroupStateRequest`, `ShareCoordinatorService`.
+//!
+//! Brokers send this request to the share coordinator. A request without a group, topics or
+//! partitions gets an empty response.
+
+use std::sync::Arc;
+
+use ottla_coordinator::share::SharePartitionKey;
+use ottla_data_plane::context::Broker;
+use ottla_server_common::request_context::RequestContext;
+use ottla_server_common::side_by_side::side_by_side;
+use ottla_wire::protocol::messages::delete_share_group_state_response::{DeleteStateResult, PartitionResult};
+use ottla_wire::protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
+
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    _ctx: &RequestContext,
+    request: DeleteShareGroupStateRequest,
+) -> DeleteShareGroupStateResponse {
+    if request.group_id.is_empty() || request.topics.iter().any(|topic| topic.partitions.is_empty()) {
+        return DeleteShareGroupStateResponse::default();
+    }
+    let group_id = &request.group_id;
+    let results = side_by_side(request.topics, |topic| async move {
+        let topic_id = topic.topic_id;
+        let partitions = side_by_side(topic.partitions, |it| async move {
+            let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition: it.partition };
+            let partition = it.partition;
+            match broker.share_coordinator.delete(key).await {
+                Ok(()) => PartitionResult { partition, ..Default::default() },
+                Err(error) => {
+                    PartitionResult { partition, error_code: error.code.code(), error_message: Some(error.message), ..Default::default() }
+                }
+            }
+        });
+        DeleteStateResult { topic_id, partitions: partitions.await, ..Default::default() }
+    });
+    DeleteShareGroupStateResponse { results: results.await, ..Default::default() }
+}

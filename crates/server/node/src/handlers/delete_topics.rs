@@ -1,0 +1,70 @@
+//! DeleteTopics, versions 1-6: deletes topics by name, from version 6 on also by id. The controller
+//! decides, unless `delete.topic.enable` forbids all deletions. Source:
+//! `ControllerApis.deleteTopics`.
+
+use ottla_controller::refusal::{Refuse, text};
+use ottla_controller::topics::repeated;
+use ottla_data_plane::access::{Access, Resource};
+use ottla_data_plane::context::Node;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::acls::AclOperation::{Delete, Describe};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::delete_topics_response::DeletableTopicResult;
+use ottla_wire::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
+
+/// From this version on the controller refuses a client that has used up its quota (KIP-599).
+const STRICT_QUOTA_SINCE: i16 = 5;
+
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    if !node.config().delete_topic_enable {
+        // Clients know TOPIC_DELETION_DISABLED from version 3 on.
+        return request.refuse(if ctx.api_version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled });
+    }
+    let denied = take_denied(node.access(ctx).or_on_cluster(Delete), &node.image(), &mut request);
+    let quota = node.quotas.partition_changes(ctx, STRICT_QUOTA_SINCE);
+    let mut response = node.controller.on_behalf_of(ctx).delete_topics(request, quota).await;
+    response.responses.extend(denied);
+    response
+}
+
+/// Removes the topics that the client may not delete, and returns their results.
+fn take_denied(access: Access<'_>, image: &MetadataImage, request: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
+    let mut denied = Vec::new();
+    if !access.is_restricted() {
+        return denied;
+    }
+    let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::ZERO));
+    let repeated = repeated(by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id))));
+    let mut stays = |name: Option<String>, topic_id: Uuid| {
+        let is_single = !repeated.contains(&(name.clone(), topic_id));
+        let allowed = match name {
+            Some(name) if is_single && topic_id.is_zero() => check_name(access, image, &name).map_err(|error| (Some(name), error)),
+            None if is_single && !topic_id.is_zero() => check_id(access, image, topic_id),
+            // The controller refuses these to everybody.
+            _ => Ok(()),
+        };
+        let Err((name, error)) = allowed else { return true };
+        denied.push(DeletableTopicResult { name, topic_id, error_code: error.code(), error_message: text(error), ..Default::default() });
+        false
+    };
+    request.topic_names.retain(|name| stays(Some(name.clone()), Uuid::ZERO));
+    request.topics.retain(|topic| stays(topic.name.clone(), topic.topic_id));
+    denied
+}
+
+/// Only a client that may describe the topic learns that it does not exist.
+fn check_name(access: Access<'_>, image: &MetadataImage, name: &str) -> Result<(), ErrorCode> {
+    let (visible, deletable) = (access.check(Describe, Resource::topic(name)), access.check(Delete, Resource::topic(name)));
+    visible?;
+    deletable.map_err(|error| if image.topics.topic(name).is_some() { error } else { ErrorCode::UnknownTopicOrPartition })
+}
+
+/// The error comes with the topic's name if the client may describe the topic. An unknown id is
+/// refused here, because the controller may know it already, and would delete its topic unchecked.
+fn check_id(access: Access<'_>, image: &MetadataImage, id: Uuid) -> Result<(), (Option<String>, ErrorCode)> {
+    let name = &image.topics.topic_by_id(id).ok_or((None, ErrorCode::UnknownTopicId))?.name;
+    let shown = access.may(Describe, Resource::topic(name)).then(|| name.clone());
+    access.check(Delete, Resource::topic(name)).map_err(|error| (shown, error))
+}

@@ -1,0 +1,112 @@
+//! DescribeLogDirs, versions 1-5: returns the log directories, and the partitions in them with
+//! their sizes (KIP-113, KIP-827). Source: `ReplicaManager.describeLogDirs`.
+//!
+//! Differs: a client can also ask for the [`report`] on damage, and for the [`tier_report`].
+
+use std::collections::{BTreeMap, HashSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_data_plane::context::Broker;
+use ottla_log::internal::Stall;
+use ottla_log::internal::damage::report;
+use ottla_log::storage::fs;
+use ottla_log::storage::log::Log;
+use ottla_log::storage::log_dirs::{FutureReplica, LogDir};
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::service_report;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
+use ottla_wire::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+
+use crate::{service_states, tier_report};
+
+pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+    let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|&partition| (topic.topic.as_str(), partition))).collect()
+    });
+    let logs = broker.replicas.log_dirs().logs();
+    let wanted_logs: Vec<&Arc<Log>> = logs
+        .iter()
+        .filter(|log| {
+            let name = log.topic_partition();
+            wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
+        })
+        .collect();
+    let futures = broker.replicas.log_dirs().future_replicas();
+    let wanted_futures: Vec<&FutureReplica> = futures
+        .iter()
+        .filter(|future| {
+            let name = &future.topic_partition;
+            wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
+        })
+        .collect();
+    let log_dirs = broker.replicas.log_dirs();
+    let answers = |dir: &LogDir| log_dirs.health(&dir.path).is_some_and(|health| health.stall() == Stall::None);
+    let results = log_dirs.directories().iter().map(|dir| describe(dir, answers(dir), &wanted_logs, &wanted_futures)).collect();
+    let mut response = DescribeLogDirsResponse { results, ..Default::default() };
+    if report::is_requested(&request.unknown_tagged_fields) {
+        response.unknown_tagged_fields = broker.damage_report().await.to_fields();
+        service_report::add_to(&mut response.unknown_tagged_fields, &service_states::all());
+    }
+    if ottla_tiered_storage::report::is_requested(&request.unknown_tagged_fields) {
+        let is_wanted =
+            |name: &TopicPartition| wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)));
+        if let Some(report) = tier_report::of_broker(broker, is_wanted) {
+            report.add_to(&mut response.unknown_tagged_fields);
+        }
+    }
+    response
+}
+
+/// The size of a disk that does not answer is reported as unknown.
+fn describe(dir: &LogDir, answers: bool, logs: &[&Arc<Log>], futures: &[&FutureReplica]) -> DescribeLogDirsResult {
+    let log_dir = absolute(&dir.path);
+    if !dir.online {
+        return DescribeLogDirsResult { log_dir, error_code: ErrorCode::KafkaStorageError.code(), ..Default::default() };
+    }
+    let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    for log in logs.iter().filter(|log| log.dir().parent() == Some(&dir.path)) {
+        let name = log.topic_partition();
+        topics.entry(&name.topic).or_default().push(DescribeLogDirsPartition {
+            partition_index: name.partition,
+            partition_size: i64::try_from(log.size_bytes()).unwrap_or(i64::MAX),
+            offset_lag: (log.high_watermark() - log.log_end_offset()).max(0),
+            ..Default::default()
+        });
+    }
+    for future in futures.iter().filter(|future| future.log.dir().parent() == Some(&dir.path)) {
+        topics.entry(&future.topic_partition.topic).or_default().push(DescribeLogDirsPartition {
+            partition_index: future.topic_partition.partition,
+            partition_size: i64::try_from(future.log.size_bytes()).unwrap_or(i64::MAX),
+            offset_lag: future.offset_lag,
+            is_future_key: true,
+            ..Default::default()
+        });
+    }
+    let (total_bytes, usable_bytes) = answers.then(|| volume(&dir.path)).flatten().unwrap_or((-1, -1));
+    DescribeLogDirsResult {
+        log_dir,
+        topics: topics
+            .into_iter()
+            .map(|(name, partitions)| DescribeLogDirsTopic { name: name.to_owned(), partitions, ..Default::default() })
+            .collect(),
+        total_bytes,
+        usable_bytes,
+        is_cordoned: dir.cordoned,
+        ..Default::default()
+    }
+}
+
+pub(crate) fn absolute(path: &Path) -> String {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
+}
+
+/// Returns the size of the volume that holds `path` and the space that this process may still use,
+/// in bytes.
+fn volume(path: &Path) -> Option<(i64, i64)> {
+    let (total, usable) = fs::space(path).ok()?;
+    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    Some((signed(total), signed(usable)))
+}

@@ -1,0 +1,37 @@
+//! Envelope, version 0: carries the request of a client that a broker passes on to the controller.
+//! Sources: `ControllerApis.handleEnvelopeRequest`, `RequestChannel.Request.buildResponseSend`.
+
+use ottla_control_plane::controller_link::envelope;
+use ottla_data_plane::context::Node;
+use ottla_data_plane::dispatch;
+use ottla_data_plane::reply::{DispatchError, Reply};
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{EnvelopeRequest, EnvelopeResponse};
+
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
+    match answer(node, ctx, request).await {
+        Ok(response) => response,
+        Err(code) => EnvelopeResponse { error_code: code.code(), ..Default::default() },
+    }
+}
+
+async fn answer(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> Result<EnvelopeResponse, ErrorCode> {
+    let client = envelope::client(ctx, &request)?;
+    // A node that has not loaded the metadata is not active yet, so the broker tries again.
+    if node.access_control.as_ref().is_some_and(|control| !control.is_loaded()) {
+        return Err(ErrorCode::NotController);
+    }
+    let reply = dispatch::handle_forwarded(node, &client, request.request_data).await.map_err(|error| {
+        tracing::warn!("a broker has forwarded a request that cannot be answered: {error}");
+        match error {
+            DispatchError::Unencodable { .. } => ErrorCode::UnknownServerError,
+            _ => ErrorCode::UnsupportedVersion,
+        }
+    })?;
+    match reply.ok_or(ErrorCode::NotController)? {
+        // Without the length of the frame.
+        Reply::Frame(frame) => Ok(EnvelopeResponse { response_data: Some(frame.to_bytes().slice(4..)), ..Default::default() }),
+        Reply::Nothing | Reply::Close(_) => Err(ErrorCode::UnknownServerError),
+    }
+}

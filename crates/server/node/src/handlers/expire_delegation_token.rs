@@ -1,0 +1,15 @@
+//! ExpireDelegationToken, versions 1-2: ends a token, now or later. The controller checks that
+//! the client is its owner or a renewer. Source: `KafkaApis.handleExpireTokenRequest`.
+
+use ottla_data_plane::context::Node;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
+
+use crate::delegation_tokens::{NO_TIME, ask_controller, check_login};
+
+pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ExpireDelegationTokenRequest) -> ExpireDelegationTokenResponse {
+    match check_login(ctx) {
+        Ok(()) => ask_controller(node, ctx, request).await,
+        Err(code) => ExpireDelegationTokenResponse { error_code: code.code(), expiry_timestamp_ms: NO_TIME, ..Default::default() },
+    }
+}

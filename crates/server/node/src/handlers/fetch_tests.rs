@@ -1,0 +1,368 @@
+//! Which partitions the requests of a session read, for each kind of news.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_control_plane::config::{BrokerConfig, SecurityProtocol};
+use ottla_data_plane::context::Broker;
+use ottla_data_plane::handlers::fetch::{answer, open};
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::Provenance;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::metadata::record::MetadataRecord;
+use ottla_log::storage::log::AppendOrigin;
+use ottla_replication::follower::EpochEnd;
+use ottla_replication::leader_session::HURRY_EPOCH;
+use ottla_replication::partition::Partition;
+use ottla_server_common::request_context::{ListenerKind, Principal, RequestContext, Waited};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::FetchRequest;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::messages::{
+    BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
+};
+
+use crate::node::server::Server;
+
+const TOPIC: Uuid = Uuid::from_u128(0x7070);
+const PARTITIONS: i32 = 8;
+const FOLLOWER: i32 = 2;
+const FOLLOWER_EPOCH: i64 = 20;
+const NOTHING: [i32; 0] = [];
+
+/// Broker 1, which leads all partitions of the topic `t`. The metadata comes from the test.
+struct Leader {
+    server: Server,
+    _dir: tempfile::TempDir,
+}
+
+impl Leader {
+    async fn start() -> Leader {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().display().to_string();
+        let properties: BTreeMap<String, String> =
+            [("node.id", "1"), ("log.dirs", path.as_str()), ("listeners", "PLAINTEXT://127.0.0.1:0")]
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into();
+        let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
+        let mut server = Server::start(config, SystemClock::shared(), Arc::default()).await.expect("started");
+        server.stop_housekeeping();
+        let leader = Leader { server, _dir: dir };
+        leader.publish(registration(FOLLOWER_EPOCH));
+        leader.publish(TopicRecord { name: "t".to_owned(), topic_id: TOPIC, ..Default::default() });
+        for partition_id in 0..PARTITIONS {
+            leader.publish(PartitionRecord {
+                partition_id,
+                topic_id: TOPIC,
+                replicas: vec![1, FOLLOWER],
+                directories: vec![Uuid::ZERO; 2],
+                isr: vec![1, FOLLOWER],
+                leader: 1,
+                leader_epoch: 0,
+                ..Default::default()
+            });
+        }
+        leader
+    }
+
+    fn publish(&self, record: impl Into<MetadataRecord>) {
+        let (replicas, record): (_, MetadataRecord) = (&self.server.broker().replicas, record.into());
+        let mut delta = MetadataDelta::new(replicas.image());
+        delta.replay(&record).expect("a valid record");
+        let image = Arc::new(delta.apply(Provenance::default()));
+        replicas.publish(&delta, &image);
+    }
+
+    fn partition(&self, index: i32) -> Arc<Partition> {
+        self.server.broker().replicas.partition("t", index).expect("a replica")
+    }
+
+    fn append(&self, index: i32) {
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
+        self.partition(index).append_as_leader(&batch.finish().expect("a batch"), AppendOrigin::Client, 1).expect("appended");
+    }
+
+    /// Returns the sessions of the follower and of a consumer, in which all partitions rest.
+    async fn sessions(&self) -> [Session<'_>; 2] {
+        let session = |replica_id| Session { broker: self.server.broker(), replica_id, id: 0, epoch: 0 };
+        let mut sessions = [session(FOLLOWER), session(-1)];
+        let all: Vec<(i32, i64)> = (0..PARTITIONS).map(|partition| (partition, 0)).collect();
+        for session in &mut sessions {
+            session.fetch(&all).await;
+            assert_eq!(session.fetch(&[]).await.read.len(), all.len());
+            assert_eq!(session.fetch(&[]).await.read, NOTHING);
+        }
+        sessions
+    }
+
+    /// Appends the first record of a partition, and has the follower and then the consumer read it.
+    async fn pass_record(&self, index: i32, sessions: &mut [Session<'_>; 2]) {
+        self.append(index);
+        assert_eq!(sessions[1].fetch(&[]).await.read, NOTHING, "the record is not committed");
+        for session in sessions {
+            for _ in 0..2 {
+                let fetched = session.fetch(&[]).await;
+                assert_eq!((fetched.with_records(), fetched.read), (vec![index], vec![index]));
+            }
+            assert_eq!(session.fetch(&[(index, 1)]).await.read, [index]);
+            // The follower's own fetch has moved the high watermark, which this response tells it.
+            session.fetch(&[]).await;
+            assert_eq!(session.fetch(&[]).await.read, NOTHING);
+        }
+    }
+}
+
+fn registration(broker_epoch: i64) -> RegisterBrokerRecord {
+    RegisterBrokerRecord { broker_id: FOLLOWER, broker_epoch, fenced: false, ..Default::default() }
+}
+
+fn change(partition_id: i32) -> PartitionChangeRecord {
+    PartitionChangeRecord { partition_id, topic_id: TOPIC, ..Default::default() }
+}
+
+struct Session<'a> {
+    broker: &'a Broker,
+    replica_id: i32,
+    id: i32,
+    epoch: i32,
+}
+
+/// The partitions that the broker has read for a request, and its response.
+struct Fetched {
+    read: Vec<i32>,
+    told: Vec<PartitionData>,
+}
+
+impl Fetched {
+    fn with_records(&self) -> Vec<i32> {
+        let has_records = |data: &&PartitionData| data.records.as_ref().is_some_and(|records| !records.is_empty());
+        self.told.iter().filter(has_records).map(|data| data.partition_index).collect()
+    }
+
+    fn errors(&self) -> Vec<ErrorCode> {
+        self.told.iter().map(|data| ErrorCode::from_code(data.error_code)).collect()
+    }
+}
+
+/// Returns a request that names these partitions with their offsets, and does not wait.
+fn request(named: &[(i32, i64)]) -> FetchRequest {
+    let partition = |&(partition, fetch_offset): &(i32, i64)| FetchPartition {
+        partition,
+        fetch_offset,
+        current_leader_epoch: 0,
+        log_start_offset: 0,
+        partition_max_bytes: 1000,
+        ..Default::default()
+    };
+    let partitions = named.iter().map(partition).collect();
+    let topic = FetchTopic { topic: "t".to_owned(), topic_id: TOPIC, partitions, ..Default::default() };
+    FetchRequest { topics: vec![topic], max_wait_ms: 0, min_bytes: 1, max_bytes: 10_000, ..Default::default() }
+}
+
+impl Session<'_> {
+    async fn fetch(&mut self, named: &[(i32, i64)]) -> Fetched {
+        self.send(request(named)).await
+    }
+
+    async fn forget(&mut self, partition: i32) -> Fetched {
+        let topic = ForgottenTopic { topic: "t".to_owned(), topic_id: TOPIC, partitions: vec![partition], ..Default::default() };
+        self.send(FetchRequest { forgotten_topics_data: vec![topic], ..request(&[]) }).await
+    }
+
+    fn prepare(&self, request: FetchRequest) -> (RequestContext, FetchRequest) {
+        let ctx = RequestContext {
+            api: ApiKey::Fetch.api(),
+            api_key: ApiKey::Fetch,
+            // Only the partitions know the topic, so a consumer must ask by its name.
+            api_version: if self.replica_id == FOLLOWER { 15 } else { 12 },
+            correlation_id: 0,
+            client_id: None,
+            client_address: ([127, 0, 0, 1], 5000).into(),
+            listener_name: "PLAINTEXT".into(),
+            listener_kind: ListenerKind::Broker,
+            served_apis: &[],
+            principal: Arc::new(Principal::user("alice")),
+            security_protocol: SecurityProtocol::Plaintext,
+            token_authenticated: false,
+            connection: Arc::default(),
+            request_bytes: 0,
+            account: None,
+            waited: Waited::default(),
+            forwarded: None,
+        };
+        let replica_state = ReplicaState { replica_id: self.replica_id, replica_epoch: FOLLOWER_EPOCH, ..Default::default() };
+        (ctx, FetchRequest { replica_id: -1, replica_state, session_id: self.id, session_epoch: self.epoch, ..request })
+    }
+
+    async fn send(&mut self, request: FetchRequest) -> Fetched {
+        let (ctx, request) = self.prepare(request);
+        let (mut context, limits) = open(self.broker, &ctx, &request).expect("the session");
+        let response = answer(self.broker, &ctx, &mut context, &limits).await;
+        (self.id, self.epoch) = (response.session_id, self.epoch + 1);
+        Fetched {
+            read: context.wanted.iter().map(|wanted| wanted.partition).collect(),
+            told: response.responses.into_iter().flat_map(|topic| topic.partitions).collect(),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_request_reads_only_the_partition_that_gets_a_record() {
+    let leader = Leader::start().await;
+    let [mut follower, mut consumer] = leader.sessions().await;
+    let waiting = || FetchRequest { max_wait_ms: 30_000, ..request(&[]) };
+    let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { leader.append(3) });
+    assert_eq!((fetched.with_records(), fetched.read), (vec![3], vec![3]));
+    let (fetched, _) = tokio::join!(biased; consumer.send(waiting()), follower.fetch(&[(3, 1)]));
+    assert_eq!((fetched.with_records(), fetched.read), (vec![3], vec![3]));
+    let told = follower.fetch(&[]).await.told;
+    assert_eq!(told.iter().map(|data| data.high_watermark).collect::<Vec<_>>(), [1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_log_start_is_told() {
+    let leader = Leader::start().await;
+    let mut sessions = leader.sessions().await;
+    for (index, is_retention) in [(1, false), (2, true)] {
+        leader.pass_record(index, &mut sessions).await;
+        if is_retention {
+            assert_eq!(leader.partition(index).log().expect("its log").delete_old_segments().expect("deleted"), 1);
+            leader.server.broker().replicas.wake_after_retention();
+        } else {
+            leader.partition(index).delete_records(1).expect("deleted");
+        }
+        for session in &mut sessions {
+            let fetched = session.fetch(&[]).await;
+            assert_eq!((fetched.read, fetched.told[0].log_start_offset), (vec![index], 1));
+            assert_eq!(session.fetch(&[]).await.read, NOTHING);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_error_is_repeated_until_the_reader_forgets_the_partition() {
+    let leader = Leader::start().await;
+    let mut sessions = leader.sessions().await;
+    leader.publish(PartitionChangeRecord { leader: 1, ..change(0) });
+    leader.publish(PartitionChangeRecord { leader: FOLLOWER, ..change(1) });
+    let (replicas, isr, directories) = (Some(vec![FOLLOWER]), Some(vec![FOLLOWER]), Some(vec![Uuid::ZERO]));
+    leader.publish(PartitionChangeRecord { leader: FOLLOWER, replicas, isr, directories, ..change(2) });
+    leader.partition(3).set_offline();
+    let errors = [ErrorCode::FencedLeaderEpoch, ErrorCode::FencedLeaderEpoch, ErrorCode::NotLeaderOrFollower, ErrorCode::KafkaStorageError];
+    for session in &mut sessions {
+        for _ in 0..2 {
+            let fetched = session.fetch(&[]).await;
+            assert_eq!((fetched.errors(), fetched.read), (errors.to_vec(), vec![0, 1, 2, 3]));
+        }
+        assert_eq!(session.forget(1).await.read, [0, 2, 3]);
+    }
+    leader.publish(RemoveTopicRecord { topic_id: TOPIC, ..Default::default() });
+    for (session, error) in sessions.iter_mut().zip([ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition]) {
+        assert_eq!(session.fetch(&[]).await.errors(), [error; PARTITIONS as usize - 1]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_joins_the_isr_without_a_new_record() {
+    let leader = Leader::start().await;
+    let [mut follower, _] = leader.sessions().await;
+    let fence = |fenced| BrokerRegistrationChangeRecord { broker_id: FOLLOWER, broker_epoch: FOLLOWER_EPOCH, fenced, ..Default::default() };
+    leader.publish(fence(1));
+    follower.fetch(&[]).await;
+    leader.publish(PartitionChangeRecord { isr: Some(vec![1]), ..change(5) });
+    for _ in 0..2 {
+        assert_eq!(follower.fetch(&[]).await.read, [5]);
+    }
+    let partition = leader.partition(5);
+    assert_eq!(partition.pending_isr_change(), None);
+    leader.publish(fence(-1));
+    for _ in 0..2 {
+        follower.fetch(&[]).await;
+        let wanted = partition.pending_isr_change().expect("the leader asks, and again after a refusal");
+        partition.end_isr_change(&wanted, Err(ErrorCode::IneligibleReplica));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_session_of_an_earlier_process_is_refused() {
+    let leader = Leader::start().await;
+    let [mut follower, _] = leader.sessions().await;
+    leader.publish(registration(FOLLOWER_EPOCH + 1));
+    assert_eq!(follower.fetch(&[]).await.errors(), [ErrorCode::NotLeaderOrFollower; PARTITIONS as usize]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitions_that_do_not_fit_into_a_response_take_turns() {
+    let leader = Leader::start().await;
+    let [mut follower, _] = leader.sessions().await;
+    [6, 2, 4].into_iter().for_each(|index| leader.append(index));
+    for index in [2, 4, 6, 2] {
+        let fetched = follower.send(FetchRequest { max_bytes: 1, ..request(&[]) }).await;
+        assert_eq!((fetched.with_records(), fetched.read.len()), (vec![index], 3));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_request_of_the_follower_is_corrected_by_its_session() {
+    let leader = Leader::start().await;
+    let mut sessions = leader.sessions().await;
+    leader.pass_record(3, &mut sessions).await;
+    let mut late = Session { broker: leader.server.broker(), replica_id: FOLLOWER, id: 0, epoch: -1 };
+    late.fetch(&[(3, 0)]).await;
+    assert_eq!(sessions[0].fetch(&[]).await.read, [3]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_consumer_of_a_follower_learns_that_the_log_was_cut() {
+    let leader = Leader::start().await;
+    let mut sessions = leader.sessions().await;
+    leader.pass_record(3, &mut sessions).await;
+    leader.publish(PartitionChangeRecord { leader: FOLLOWER, ..change(3) });
+    let mut in_new_epoch = request(&[(3, 1)]);
+    in_new_epoch.topics[0].partitions[0].current_leader_epoch = 1;
+    sessions[1].send(in_new_epoch).await;
+    assert_eq!(sessions[1].fetch(&[]).await.read, NOTHING);
+    leader.partition(3).truncate_to_leader(1, EpochEnd { epoch: 0, end_offset: 0 }).expect("cut");
+    assert_eq!(sessions[1].fetch(&[]).await.errors(), [ErrorCode::OffsetOutOfRange]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_knows_a_leader_epoch_first_waits_a_moment_for_the_leader() {
+    let leader = Leader::start().await;
+    let [mut follower, _] = leader.sessions().await;
+    let mut early = FetchRequest { max_wait_ms: i32::MAX, ..request(&[(3, 0)]) };
+    early.topics[0].partitions[0].current_leader_epoch = 1;
+    assert_eq!(follower.send(early.clone()).await.errors(), [ErrorCode::UnknownLeaderEpoch]);
+    let learns = async {
+        leader.publish(PartitionChangeRecord { leader: 1, ..change(3) });
+        leader.append(3);
+    };
+    let (fetched, ()) = tokio::join!(biased; follower.send(early), learns);
+    assert_eq!(fetched.with_records(), [3]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_ends_its_wait_and_keeps_its_session() {
+    let leader = Leader::start().await;
+    let [mut follower, _] = leader.sessions().await;
+    let (broker, id) = (follower.broker, follower.id);
+    let hurry = || {
+        let (ctx, hurried) = Session { broker, replica_id: FOLLOWER, id, epoch: HURRY_EPOCH }.prepare(request(&[]));
+        assert_eq!(open(broker, &ctx, &hurried).err(), Some(ErrorCode::InvalidFetchSessionEpoch));
+    };
+    let waiting = || FetchRequest { max_wait_ms: i32::MAX, ..request(&[]) };
+    let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { hurry() });
+    assert_eq!(fetched.read, NOTHING);
+    // The wish may overtake the request.
+    hurry();
+    assert_eq!(follower.send(waiting()).await.read, NOTHING);
+    let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { leader.append(3) });
+    assert_eq!((fetched.with_records(), follower.id), (vec![3], id), "a wish counts once");
+}

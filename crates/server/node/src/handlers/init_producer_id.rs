@@ -1,0 +1,77 @@
+//! InitProducerId, versions 0-5: returns an identity for an idempotent or transactional producer
+//! (KIP-98, KIP-360). Source: `KafkaApis.handleInitProducerIdRequest`,
+//! `TransactionCoordinator.handleInitProducerId`.
+//!
+//! - A request without a transactional id always gets a new producer id with epoch 0, even if it
+//!   names an older identity.
+//! - A request with a transactional id fences the previous producer and aborts its transaction. The
+//!   answer is CONCURRENT_TRANSACTIONS until the transaction has ended.
+//! - From version 3 on, a producer may name the identity that it continues. From version 4 on, a
+//!   fenced producer gets PRODUCER_FENCED; before, it gets INVALID_PRODUCER_EPOCH.
+//!
+//! Neither Kafka 4.3 nor this broker announces version 6, which has the fields of KIP-939, because
+//! it is not stable yet.
+//!
+//! Differs: the audit log shows at INFO that an idempotent producer was refused; Kafka's only at
+//! TRACE.
+
+use std::sync::Arc;
+
+use ottla_coordinator::transaction::{InitProducerId, ProducerIdAndEpoch};
+use ottla_data_plane::access::{Access, Resource};
+use ottla_data_plane::context::Broker;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::acls::AclOperation::{IdempotentWrite, TwoPhaseCommit, Write};
+use ottla_wire::protocol::acls::ResourceType;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
+    match init(broker, broker.access(ctx), request).await {
+        Ok(ProducerIdAndEpoch { producer_id, producer_epoch }) => {
+            InitProducerIdResponse { producer_id, producer_epoch, ..Default::default() }
+        }
+        Err(error) => {
+            let error = if ctx.api_version < 4 { error.before_producer_fenced() } else { error };
+            InitProducerIdResponse { error_code: error.code(), producer_id: -1, producer_epoch: -1, ..Default::default() }
+        }
+    }
+}
+
+fn authorize(access: Access<'_>, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
+    let Some(id) = &request.transactional_id else {
+        // Since KIP-679 the right to write to any topic is enough.
+        let is_writer = !access.silently().may(IdempotentWrite, Resource::CLUSTER) && access.may_on_any(Write, ResourceType::Topic);
+        return if is_writer { Ok(()) } else { access.check(IdempotentWrite, Resource::CLUSTER) };
+    };
+    access.check(Write, Resource::transactional_id(id))?;
+    if request.enable2_pc { access.check(TwoPhaseCommit, Resource::transactional_id(id)) } else { Ok(()) }
+}
+
+async fn init(broker: &Arc<Broker>, access: Access<'_>, request: InitProducerIdRequest) -> Result<ProducerIdAndEpoch, ErrorCode> {
+    authorize(access, &request)?;
+    let expected = match (request.producer_id, request.producer_epoch) {
+        (-1, -1) => None,
+        (-1, _) | (_, -1) => return Err(ErrorCode::InvalidRequest),
+        (producer_id, producer_epoch) => Some(ProducerIdAndEpoch { producer_id, producer_epoch }),
+    };
+    let Some(transactional_id) = request.transactional_id else {
+        broker.producer_ids.wait_for_block(&broker.controller).await;
+        return Ok(ProducerIdAndEpoch { producer_id: broker.producer_ids.take()?, producer_epoch: 0 });
+    };
+    let request = InitProducerId {
+        transactional_id,
+        timeout_ms: request.transaction_timeout_ms,
+        enable_two_phase_commit: request.enable2_pc,
+        keep_prepared_transaction: request.keep_prepared_txn,
+        expected,
+    };
+    if broker.producer_ids.is_empty() {
+        // A transactional id that is known keeps its producer id, and so needs no controller.
+        match broker.transactions.init_producer_id(request.clone()).await {
+            Err(ErrorCode::CoordinatorLoadInProgress) => broker.producer_ids.wait_for_block(&broker.controller).await,
+            answer => return answer,
+        }
+    }
+    broker.transactions.init_producer_id(request).await
+}

@@ -1,0 +1,80 @@
+//! ListTransactions, versions 0-2: returns the transactional ids that this broker coordinates
+//! (KIP-664). Source: `KafkaApis.handleListTransactionsRequest`.
+//!
+//! - From version 1 on, a client may ask only for transactions that have been open for longer than
+//!   a duration (KIP-994).
+//! - From version 2 on, a client may ask only for transactional ids that match a regular expression
+//!   as a whole (KIP-1152).
+//!
+//! Differs: the regular expressions do not support look-around and back references.
+
+use std::sync::Arc;
+
+use ottla_coordinator::transaction::{TransactionFilter, TransactionState};
+use ottla_data_plane::access::Resource;
+use ottla_data_plane::context::Broker;
+use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use regex::Regex;
+
+/// The size limit of a compiled regular expression.
+const PATTERN_SIZE_LIMIT_BYTES: usize = 1 << 20;
+
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ListTransactionsRequest) -> ListTransactionsResponse {
+    let failed = |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..Default::default() };
+    let pattern = match request.transactional_id_pattern.filter(|pattern| !pattern.is_empty()).map(|it| whole(&it)).transpose() {
+        Ok(pattern) => pattern,
+        Err(_) => return failed(ErrorCode::InvalidRegularExpression),
+    };
+    let (mut states, mut unknown_state_filters) = (None, Vec::new());
+    if !request.state_filters.is_empty() {
+        let states = states.insert(std::collections::BTreeSet::new());
+        for name in request.state_filters {
+            match TransactionState::from_name(&name) {
+                Some(state) => {
+                    states.insert(state);
+                }
+                // In Kafka a transactional id is in these states only for a moment. Here it never
+                // is.
+                None if ["Dead", "PrepareEpochFence"].contains(&name.as_str()) => {}
+                None => unknown_state_filters.push(name),
+            }
+        }
+    }
+    let filter = TransactionFilter {
+        producer_ids: request.producer_id_filters.into_iter().collect(),
+        states,
+        duration_ms: request.duration_filter,
+        transactional_id_pattern: pattern,
+    };
+    match broker.transactions.list_transactions(filter, broker.clock.now_ms()).await {
+        Ok(mut transaction_states) => {
+            broker.access(ctx).hide(&mut transaction_states, |state| Resource::transactional_id(&state.transactional_id));
+            ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() }
+        }
+        Err(error) => failed(error),
+    }
+}
+
+/// Compiles an expression that must match a whole string.
+fn whole(pattern: &str) -> Result<Regex, regex::Error> {
+    // The pattern is first compiled alone, because the parentheses around it could make an invalid
+    // pattern valid, such as `)|(`.
+    let compile = |pattern: &str| regex::RegexBuilder::new(pattern).size_limit(PATTERN_SIZE_LIMIT_BYTES).build();
+    compile(pattern)?;
+    compile(&format!("^(?:{pattern})$"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_is_for_the_whole_id() {
+        let pattern = whole("a|b+").expect("valid");
+        assert!(pattern.is_match("a") && pattern.is_match("bb"));
+        assert!(!pattern.is_match("ab") && !pattern.is_match("xa"));
+        assert!(whole("(").is_err() && whole(")|(").is_err());
+    }
+}

@@ -1,0 +1,48 @@
+//! WriteShareGroupState, versions 0-1: stores the state of a share group in partitions, as their
+//! leader reports it. Version 1 adds the delivery complete count (KIP-1226). Source:
+//! `KafkaApis.handleWriteShareGroupStateRequest`, `ShareCoordinatorService`.
+//!
+//! Brokers send this request to the share coordinator. A request without a group, topics or
+//! partitions gets an empty response.
+
+use std::sync::Arc;
+
+use ottla_coordinator::share::{SharePartitionKey, WriteState};
+use ottla_data_plane::context::Broker;
+use ottla_server_common::request_context::RequestContext;
+use ottla_server_common::side_by_side::side_by_side;
+use ottla_wire::protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
+use ottla_wire::protocol::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
+
+pub(crate) async fn handle(
+    broker: &Arc<Broker>,
+    _ctx: &RequestContext,
+    request: WriteShareGroupStateRequest,
+) -> WriteShareGroupStateResponse {
+    if request.group_id.is_empty() || request.topics.iter().any(|topic| topic.partitions.is_empty()) {
+        return WriteShareGroupStateResponse::default();
+    }
+    let group_id = &request.group_id;
+    let results = side_by_side(request.topics, |topic| async move {
+        let topic_id = topic.topic_id;
+        let partitions = side_by_side(topic.partitions, |it| async move {
+            let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition: it.partition };
+            let partition = it.partition;
+            let write = WriteState {
+                state_epoch: it.state_epoch,
+                leader_epoch: it.leader_epoch,
+                start_offset: it.start_offset,
+                delivery_complete_count: it.delivery_complete_count,
+                state_batches: it.state_batches.iter().map(Into::into).collect(),
+            };
+            match broker.share_coordinator.write_state(key, write).await {
+                Ok(()) => PartitionResult { partition, ..Default::default() },
+                Err(error) => {
+                    PartitionResult { partition, error_code: error.code.code(), error_message: Some(error.message), ..Default::default() }
+                }
+            }
+        });
+        WriteStateResult { topic_id, partitions: partitions.await, ..Default::default() }
+    });
+    WriteShareGroupStateResponse { results: results.await, ..Default::default() }
+}

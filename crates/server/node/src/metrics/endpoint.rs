@@ -1,0 +1,126 @@
+//! What a node answers on the HTTP endpoint of `metrics.listener`, from the beginning of its start.
+//! [`ottla_service::metrics_port`] is the server.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ottla_control_plane::config::{BrokerConfig, METRICS_LISTENER, MetricsConfig, SecurityProtocol};
+use ottla_data_plane::context::{Broker, Node};
+use ottla_log::internal::watched;
+use ottla_security::settings::{SettingError, Settings};
+use ottla_security::tls::ServerTls;
+use ottla_server_common::tasks::{boxed, spawn_blocking};
+use ottla_service::endpoint::{self, Failure, Pending};
+use ottla_service::exposition::Format;
+use ottla_service::metrics_port::{self, Guard};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tracing::{debug, info, warn};
+
+use super::readiness;
+use super::scrape::{self, Subject};
+
+/// How often the files of keys and certificates are read.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The parts of a node that the endpoint reports on. Each is set once it has started.
+pub(crate) struct Observed {
+    pub(crate) node: OnceLock<Arc<Node>>,
+    pub(crate) broker: OnceLock<Arc<Broker>>,
+    config: MetricsConfig,
+    guard: Guard,
+}
+
+impl Observed {
+    /// Reads the endpoint's keys, if it has TLS.
+    pub(crate) fn new(config: &BrokerConfig) -> Result<Arc<Observed>, String> {
+        let address = config.settings().text(METRICS_LISTENER).and_then(|it| Some(it.rsplit('/').next()?.rsplit_once(':')?.0.to_owned()));
+        let config = MetricsConfig::of(config)?;
+        let tls = config.tls.as_ref().map(|settings| ServerTls::new(settings, SecurityProtocol::Ssl)).transpose();
+        let tls = tls.map_err(|error| format!("{METRICS_LISTENER}: {error}"))?;
+        tls.iter().flat_map(ServerTls::warnings).for_each(|warning| warn!("{METRICS_LISTENER}: {warning}"));
+        if tls.is_none() && config.login.is_some() {
+            warn!("the password for /metrics travels unencrypted; set {METRICS_LISTENER}=https://HOST:PORT");
+        }
+        let guard = Guard { tls: tls.map(Arc::new), login: config.login.clone(), host: address };
+        Ok(Arc::new(Observed { node: OnceLock::new(), broker: OnceLock::new(), config, guard }))
+    }
+
+    /// Answers on `listeners` until the returned tasks are dropped.
+    pub(crate) fn serve(self: &Arc<Self>, listeners: Vec<TcpListener>) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        if !listeners.is_empty() {
+            tasks.spawn(boxed(metrics_port::serve(Arc::<Observed>::clone(self), self.guard.clone(), listeners)));
+        }
+        if let Some((tls, settings)) = self.guard.tls.clone().zip(self.config.tls.clone()) {
+            tasks.spawn(boxed(follow_renewals(tls, settings)));
+        }
+        tasks
+    }
+}
+
+/// Uses renewed files of keys and certificates for new connections.
+async fn follow_renewals(tls: Arc<ServerTls>, settings: Settings) {
+    let mut logged: Option<SettingError> = None;
+    loop {
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+        let (tls, settings) = (Arc::clone(&tls), settings.clone());
+        let Ok(reloaded) = spawn_blocking(move || tls.reload(&settings)).await else { return };
+        match &reloaded {
+            Ok(true) => info!("{METRICS_LISTENER} uses its new certificates"),
+            Err(error) if logged.as_ref() != Some(error) => warn!("{METRICS_LISTENER} keeps its certificates: {error}"),
+            Ok(false) | Err(_) => {}
+        }
+        logged = reloaded.err();
+    }
+}
+
+impl endpoint::Observed for Observed {
+    fn metrics(&self, format: Format) -> Pending<'_, String> {
+        // The broker is set last, so its node is there too.
+        let broker = self.broker.get().map(Arc::as_ref);
+        let node = self.node.get().map(Arc::as_ref);
+        let subject = Subject { node, broker, tls: self.guard.tls.as_deref(), per_partition: self.config.per_partition };
+        Box::pin(watched(scrape::scrape(subject, format)))
+    }
+
+    fn unhealthy(&self) -> Option<&'static str> {
+        if self.broker.get().is_some_and(|broker| broker.replicas.log_dirs().directories().iter().all(|dir| !dir.online)) {
+            return Some("every log directory has failed");
+        }
+        self.node.get()?.controller.has_failed().then_some("the controller has failed")
+    }
+
+    fn not_serving(&self) -> Option<&'static str> {
+        let Some(node) = self.node.get() else { return Some("starting: loading the logs") };
+        if node.is_stopping() {
+            return Some("shutting down");
+        }
+        if !node.config().is_broker() {
+            let leader = node.controller.leader().borrow().id;
+            return (leader < 0).then_some("no active controller is known");
+        }
+        if self.broker.get().is_none() {
+            return Some("starting: waiting for the active controller");
+        }
+        match node.image().cluster.broker(node.node_id()) {
+            Some(own) if own.is_active() => None,
+            Some(own) if own.in_controlled_shutdown => Some("shutting down: handing the partitions over"),
+            _ => Some("fenced: not registered with the controller"),
+        }
+    }
+
+    fn unready(&self) -> Option<String> {
+        readiness::objection(self.node.get()?)
+    }
+
+    fn report(&self, failure: Failure) {
+        match failure {
+            Failure::Accept(failure) => warn!("accepting a metrics connection failed: {failure}"),
+            Failure::Connection(address, failure) => debug!(%address, "a metrics connection failed: {failure}"),
+            Failure::Handshake(address, failure) => debug!(%address, "the TLS handshake of a metrics connection failed: {failure}"),
+            Failure::TooLong(address) => debug!(%address, "a metrics connection took too long"),
+            Failure::Silent(address) => debug!(%address, "an idle metrics connection gave way to another"),
+        }
+    }
+}

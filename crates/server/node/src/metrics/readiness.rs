@@ -1,0 +1,79 @@
+//! Decides whether a node is back, so that a rolling restart may stop the next one.
+//!
+//! Invariant: the answer depends only on what this node can make up for by itself. Otherwise a dead
+//! peer would keep it from becoming ready, and a supervisor that waits for this node would never
+//! start that peer.
+//!
+//! Invariant: the reasons name no topic, because the probes need no login.
+
+use ottla_data_plane::context::Node;
+use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
+
+/// Returns why the next node must not be stopped yet. The caller has checked that this one serves.
+pub(super) fn objection(node: &Node) -> Option<String> {
+    if !node.controller.is_caught_up() {
+        let has_leader = node.controller.leader().borrow().id >= 0;
+        let reason = if has_leader {
+            "catching up: this node lacks metadata, or does not hear from the active controller"
+        } else {
+            "no active controller is known: a majority of the controllers must run"
+        };
+        return Some(reason.to_owned());
+    }
+    if node.config().is_broker() { of_replicas(&node.image(), node.node_id()) } else { None }
+}
+
+fn of_replicas(image: &MetadataImage, broker_id: i32) -> Option<String> {
+    let own = image.cluster.broker(broker_id);
+    let (mut behind, mut offline) = (0, 0);
+    for partition in image.topics.iter().flat_map(|topic| topic.partitions.values()).filter(|it| is_missed(it, broker_id)) {
+        let is_offline = own.zip(partition.directory(broker_id)).is_some_and(|(own, directory)| !own.has_online_directory(directory));
+        if is_offline { offline += 1 } else { behind += 1 }
+    }
+    match (behind, offline) {
+        (0, 0) => None,
+        (_, 0) => Some(format!("catching up: this broker is not in the ISR of {behind} of its partitions")),
+        _ => Some(format!("a log directory has failed, with {offline} of this broker's replicas: mend it, or move them to other brokers")),
+    }
+}
+
+/// Returns whether a partition lacks this broker's replica in its ISR, and could have it.
+fn is_missed(partition: &PartitionRegistration, broker_id: i32) -> bool {
+    // Nobody relies on a replica that a move is adding, and a move may take days. One that is being
+    // removed counts, because it is needed until the new ones are in sync.
+    let is_relied_on = partition.replicas.contains(&broker_id) && !partition.adding_replicas.contains(&broker_id);
+    is_relied_on && partition.has_leader() && !partition.isr.contains(&broker_id)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
+
+    use super::*;
+
+    /// Returns the objection of broker 1 in a cluster with this one partition.
+    fn with(leader: i32, isr: &[i32], adding: &[i32]) -> Option<String> {
+        let topic_id = Uuid::from_u128(1000);
+        let topic = TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() };
+        let (isr, adding_replicas) = (isr.to_vec(), adding.to_vec());
+        let partition = PartitionRecord { topic_id, replicas: vec![1, 2, 3], isr, adding_replicas, leader, ..Default::default() };
+        let records: [MetadataRecord; 2] = [topic.into(), partition.into()];
+        let mut delta = MetadataDelta::new(Arc::new(MetadataImage::default()));
+        records.iter().for_each(|record| delta.replay(record).expect("replayed"));
+        of_replicas(&delta.apply(Provenance::default()), 1)
+    }
+
+    #[test]
+    fn a_broker_waits_only_for_what_it_can_make_up_for() {
+        assert_eq!(with(2, &[2, 3], &[]).as_deref(), Some("catching up: this broker is not in the ISR of 1 of its partitions"));
+        assert_eq!(with(2, &[1, 2], &[]), None, "another broker is dead");
+        assert_eq!(with(-1, &[3], &[]), None, "there is no leader to copy from");
+        assert_eq!(with(2, &[2, 3], &[1]), None, "a move adds the replica");
+    }
+}

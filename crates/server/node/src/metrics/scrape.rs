@@ -1,0 +1,118 @@
+//! Answers one scrape: reads the counters and looks up everything else.
+
+mod access;
+mod authentication;
+mod cluster;
+mod groups;
+mod log_offsets;
+mod next_records;
+mod node;
+mod partitions;
+mod replication;
+mod requests;
+mod tiering;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_data_plane::context::{Broker, Node};
+use ottla_data_plane::metrics::recent::Readings;
+use ottla_security::tls::ServerTls;
+use ottla_service::exposition::{Exposition, Format};
+
+/// How long a scrape waits for the quorum's thread, whose disk may hang.
+const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
+
+/// What a scrape reports on.
+pub(super) struct Subject<'a> {
+    /// `None` while the logs are loaded.
+    pub(super) node: Option<&'a Node>,
+    /// `None` until the broker serves, and on a node that is only a controller.
+    pub(super) broker: Option<&'a Broker>,
+    /// That of the endpoint itself.
+    pub(super) tls: Option<&'a ServerTls>,
+    /// Whether single partitions have series.
+    pub(super) per_partition: bool,
+}
+
+/// Returns the text of all metrics with their current values.
+pub(super) async fn scrape(subject: Subject<'_>, format: Format) -> String {
+    let mut out = Exposition::new(format);
+    if let Some(node) = subject.node {
+        let (now, earlier) = readings(node, subject.broker);
+        of_node(&mut out, node, subject.broker.is_some(), &now, &earlier).await;
+        authentication::certificates(&mut out, node, subject.tls);
+        if let Some(broker) = subject.broker {
+            of_broker(&mut out, broker, subject.per_partition, &now, &earlier);
+            groups::groups(&mut out, broker, subject.per_partition).await;
+        }
+    }
+    node::process(&mut out);
+    crate::service_states::metrics(&mut out);
+    out.into_text()
+}
+
+/// Returns the counters as they are now, and as they were some minutes ago.
+fn readings(node: &Node, broker: Option<&Broker>) -> (Arc<Readings>, Arc<Readings>) {
+    let now = Arc::new(Readings {
+        at_ms: node.clock.monotonic_ms(),
+        requests: node.metrics.requests.read(),
+        flushes: broker.map(|broker| broker.replicas.log_dirs().flushes()).unwrap_or_default(),
+        busy: busy(),
+        quorum: node.controller.measures(),
+    });
+    let earlier = node.metrics.recent.lock().compare(&now);
+    (now, earlier)
+}
+
+/// Writes what a node has in each of its roles.
+async fn of_node(out: &mut Exposition, node: &Node, serves: bool, now: &Readings, earlier: &Readings) {
+    let quorum = tokio::time::timeout(QUORUM_PATIENCE, node.controller.describe_quorum()).await.ok().flatten();
+    let image = node.image();
+    requests::requests(out, now, earlier);
+    if node.config().is_broker() {
+        cluster::broker_state(out, node, &image, serves);
+    }
+    cluster::errors(out, node);
+    if let Some(quorum) = &quorum {
+        cluster::quorum(out, quorum, now, earlier);
+    }
+    // Until the quorum has a leader the image is empty, and its counts would all be false.
+    if image.features.metadata_version.is_some() {
+        cluster::cluster(out, node, &image);
+        cluster::applied(out, node, &image, quorum.as_ref());
+        access::authorizer(out, node, &image);
+        node.balancer_status.metrics(out, node.dynamic_config.static_config(), &image, node.clock.monotonic_ms());
+    }
+    node::connections(out, node);
+    node::damage(out);
+    authentication::logins(out, node);
+    node::idleness(out, now, earlier);
+}
+
+fn of_broker(out: &mut Exposition, broker: &Broker, per_partition: bool, now: &Readings, earlier: &Readings) {
+    let image = broker.image();
+    requests::waiting(out, broker);
+    requests::topics(out, broker, &image);
+    partitions::partitions(out, broker, &image, per_partition);
+    partitions::directories(out, broker, now, earlier);
+    partitions::cleaner(out, broker);
+    replication::replication(out, broker);
+    tiering::tiering(out, broker, &image, per_partition);
+    groups::share_coordinator(out, broker, per_partition);
+    broker.shares.metrics(out);
+    node::telemetry(out, broker);
+    node::fetch_sessions(out, broker);
+    broker.schema_validation.metrics(out, &image);
+}
+
+/// Returns how long the runtime's threads, which serve all requests, have worked so far.
+fn busy() -> Duration {
+    let runtime = tokio::runtime::Handle::current().metrics();
+    (0..runtime.num_workers()).map(|worker| runtime.worker_total_busy_duration(worker)).sum()
+}
+
+/// Returns the value of a gauge that means yes or no.
+fn flag(is: bool) -> f64 {
+    f64::from(u8::from(is))
+}

@@ -1,0 +1,48 @@
+//! Metrics about logins and certificates. Sources: `Selector.SelectorMetrics`, `SocketServer`.
+
+use ottla_control_plane::authentication::Outcome;
+use ottla_control_plane::config::METRICS_LISTENER;
+use ottla_data_plane::context::Node;
+use ottla_security::tls::ServerTls;
+use ottla_service::exposition::{Exposition, Labels};
+
+const DAY_MS: f64 = 86_400_000.0;
+
+const COUNTERS: [(Outcome, &str, &str); 5] = [
+    (Outcome::Authenticated, "successful_authentication", "Connections that were let in."),
+    (Outcome::Refused, "failed_authentication", "Connections whose TLS handshake or login failed."),
+    (Outcome::Reauthenticated, "successful_reauthentication", "Sessions that were renewed."),
+    (Outcome::RefusedAgain, "failed_reauthentication", "Sessions whose renewal failed."),
+    (Outcome::Expired, "expired_connections_killed_count", "Connections that were closed because their session had ended."),
+];
+
+pub(super) fn logins(out: &mut Exposition, node: &Node) {
+    let gates = node.authentication.gates();
+    if gates.is_empty() {
+        return;
+    }
+    for (outcome, name, help) in COUNTERS {
+        for group in super::node::SOCKET_SERVER_GROUPS {
+            let samples = gates.iter().flat_map(|gate| {
+                let labels = |mechanism| Labels::new([("listener", gate.listener.as_str()), ("mechanism", mechanism)]);
+                gate.counted(outcome).into_iter().map(move |(mechanism, count)| (labels(mechanism), count as f64))
+            });
+            out.counter(&format!("kafka_server_{group}_{name}"), help, samples);
+        }
+    }
+}
+
+/// `own` belongs to the endpoint for metrics.
+pub(super) fn certificates(out: &mut Exposition, node: &Node, own: Option<&ServerTls>) {
+    let (now_ms, gates, mut samples) = (node.clock.now_ms(), node.authentication.gates(), Vec::new());
+    let listeners = gates.iter().map(|gate| (gate.listener.as_str(), gate.tls.as_ref())).chain([(METRICS_LISTENER, own)]);
+    for (listener, tls) in listeners {
+        for certificate in tls.into_iter().flat_map(ServerTls::certificates) {
+            let labels = Labels::new([("listener", listener), ("store", certificate.store), ("subject", &certificate.subject)]);
+            samples.push((labels, (certificate.not_after_ms - now_ms) as f64 / DAY_MS));
+        }
+    }
+    if !samples.is_empty() {
+        out.gauge("kafka_server_certificate_expiry_days", "Days until a certificate expires; negative once it has.", samples);
+    }
+}

@@ -1,0 +1,143 @@
+//! Opens and closes the listeners of a node while it runs, because `listeners` and
+//! `listener.security.protocol.map` may change. Source: `DynamicListenerConfig`.
+//!
+//! Invariant: a node does not start without the listeners of its properties file. A listener that
+//! the cluster's configs add is opened later. If it cannot be opened, the node still runs, so that
+//! an operator can correct the configs.
+//!
+//! Differs: Kafka does not change the broker's registration, so clients of a new listener do not
+//! find the broker. This broker registers again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_control_plane::config::{BrokerConfig, Endpoint};
+use ottla_control_plane::quorum::BrokerOptions;
+use ottla_data_plane::context::{Broker, Role};
+use ottla_data_plane::net::listener::{self, Admissions};
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::task::JoinSet;
+use tracing::{error, info, warn};
+
+use super::endpoints::{self, Bound, Ports};
+use crate::node::start_error::StartError;
+
+struct Acceptors {
+    /// The part of the node to which the listeners lead.
+    role: Role,
+    admissions: Arc<Admissions>,
+    ports: Ports,
+    /// The tasks of each listener. They hold its ports and its connections.
+    open: BTreeMap<Arc<str>, JoinSet<()>>,
+}
+
+/// Accepts connections for `role` on the listeners in `bound`, which `config` asked for, and on
+/// those that later configs ask for, until the role ends. Returns when the last connection has
+/// ended.
+pub(crate) async fn run(role: Role, mut config: Arc<BrokerConfig>, bound: Vec<Bound>, admissions: Arc<Admissions>) {
+    let node = Arc::clone(role.node());
+    let mut shutdown = role.shutdown_signal();
+    let mut acceptors = Acceptors { role, admissions, ports: Ports::new(), open: BTreeMap::new() };
+    for bound in bound {
+        acceptors.accept(bound);
+    }
+    loop {
+        tokio::select! {
+            biased;
+            () = listener::stopped(&mut shutdown) => break,
+            new = node.dynamic_config.changed(&config) => {
+                acceptors.follow(&config, &new).await;
+                config = new;
+            }
+        }
+    }
+    for mut accepting in acceptors.open.into_values() {
+        while accepting.join_next().await.is_some() {}
+    }
+}
+
+impl Acceptors {
+    fn accept(&mut self, bound: Bound) {
+        self.ports.insert(Arc::clone(&bound.name), bound.port);
+        let accepting = self.open.entry(Arc::clone(&bound.name)).or_default();
+        for socket in bound.sockets {
+            accepting.spawn(listener::accept(
+                self.role.clone(),
+                socket,
+                Arc::clone(&bound.name),
+                bound.gate.clone(),
+                Arc::clone(&self.admissions),
+            ));
+        }
+    }
+
+    async fn open(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<Bound>, StartError> {
+        let gate = self.role.node().authentication.gate(endpoint, config).await.map_err(|error| StartError::Config(error.0))?;
+        endpoints::open_one(endpoint, gate, config, &self.ports).await?.map(Bound::listen).transpose()
+    }
+
+    /// Closes the listeners that only `old` has, and opens those that only `new` has. It tries again
+    /// with an added listener that stayed closed, because the change may have mended it.
+    async fn follow(&mut self, old: &BrokerConfig, new: &BrokerConfig) {
+        let node = Arc::clone(self.role.node());
+        let is_added =
+            |endpoint: &Endpoint| node.dynamic_config.static_config().listeners.iter().all(|it| it.listener != endpoint.listener);
+        let ports = self.ports.clone();
+        let kind = self.role.listener_kind();
+        let is_own = |endpoint: &&Endpoint| endpoints::kind(endpoint, new) == kind;
+        let named = |config: &BrokerConfig, name: &str| config.listeners.iter().find(|endpoint| endpoint.listener == name).cloned();
+        for Endpoint { listener, .. } in old.listeners.iter().filter(is_own).filter(|endpoint| named(new, &endpoint.listener).is_none()) {
+            info!("closing listener {listener}");
+            if let Some(mut accepting) = self.open.remove(listener.as_str()) {
+                // This waits until the listener is closed, because a new one may need the same
+                // port.
+                accepting.shutdown().await;
+            }
+            self.ports.remove(listener.as_str());
+        }
+        for endpoint in new.listeners.iter().filter(is_own) {
+            let stayed_closed = is_added(endpoint) && !self.open.contains_key(endpoint.listener.as_str());
+            match named(old, &endpoint.listener).filter(|_| !stayed_closed) {
+                None => match self.open(endpoint, new).await {
+                    Ok(Some(bound)) => {
+                        info!("listener {} is open on port {}", bound.name, bound.port);
+                        self.accept(bound);
+                    }
+                    Ok(None) => {}
+                    Err(error) => error!("listener {} stays closed: {error}", endpoint.listener),
+                },
+                Some(same) if same == *endpoint => {}
+                Some(_) => warn!("listener {} keeps the address that it has in the node's properties", endpoint.listener),
+            }
+        }
+        if let Role::Broker(broker) = &self.role
+            && self.ports != ports
+        {
+            self.register(broker, new).await;
+        }
+    }
+
+    /// Tells the cluster the addresses at which the broker can now be reached.
+    async fn register(&self, broker: &Broker, config: &BrokerConfig) {
+        let image = broker.image();
+        let Some(registered) = image.cluster.broker(broker.node_id()) else { return };
+        let advertised = endpoints::advertised(config, &self.ports).await.brokers;
+        for name in self.ports.keys().filter(|name| advertised.iter().all(|endpoint| endpoint.name != ***name)) {
+            warn!("clients cannot use listener {name} until a start with it in advertised.listeners");
+        }
+        let listeners = advertised.into_iter().filter(|endpoint| self.ports.contains_key(endpoint.name.as_str()));
+        let registration = BrokerOptions {
+            cluster_id: broker.cluster_id.clone(),
+            listeners: listeners.collect(),
+            rack: registered.rack.clone(),
+            directories: registered.directories.clone(),
+            previous_broker_epoch: registered.epoch,
+            incarnation_id: registered.incarnation_id,
+        };
+        let request = registration.registration_request(registered.id);
+        let code = ErrorCode::from_code(broker.controller.register_broker(request).await.error_code);
+        if code != ErrorCode::None {
+            error!("clients are not told of the new listeners before the next start: {code}");
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Opens the ports of a node, and finds out which addresses it must advertise to clients.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use ottla_control_plane::authentication::{Authentication, Gate};
+use ottla_control_plane::config::endpoint::is_wildcard;
+use ottla_control_plane::config::{BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER, split_scheme};
+use ottla_log::metadata::image;
+use ottla_log::raft::voters::VoterEndpoint;
+use ottla_server_common::request_context::ListenerKind;
+use ottla_wire::internal::address::{Brackets, split_host_port};
+use tokio::net::TcpListener;
+use tracing::{info, warn};
+
+use super::host_name;
+use super::ports::{self, Reserved, SocketOptions, host_and_port};
+use crate::node::start_error::StartError;
+
+/// A listener that has its port. Its sockets listen, or are only [`Reserved`].
+pub(crate) struct Bound<Socket = TcpListener> {
+    pub(crate) name: Arc<str>,
+    pub(crate) kind: ListenerKind,
+    /// `None` if the listener is PLAINTEXT.
+    pub(crate) gate: Option<Arc<Gate>>,
+    pub(crate) sockets: Vec<Socket>,
+    pub(crate) port: u16,
+}
+
+impl Bound<Reserved> {
+    /// Begins to take connections.
+    pub(crate) fn listen(self) -> Result<Bound, StartError> {
+        let Bound { name, kind, gate, sockets, port } = self;
+        Ok(Bound { name, kind, gate, sockets: listen(sockets)?, port })
+    }
+}
+
+fn listen(sockets: Vec<Reserved>) -> Result<Vec<TcpListener>, StartError> {
+    let one = |socket: Reserved| {
+        let address = socket.local_addr().map(|address| address.to_string()).unwrap_or_default();
+        socket.listen().map_err(|source| StartError::Listen { address, source })
+    };
+    sockets.into_iter().map(one).collect()
+}
+
+/// The open ports, by the names of their listeners.
+pub(crate) type Ports = BTreeMap<Arc<str>, u16>;
+
+/// Reserves the port of every listener, so that the ports are known before they are advertised.
+/// `is_alone` says that the node is a broker and the only controller.
+pub(crate) async fn open(
+    configs: &DynamicConfig,
+    authentication: &Authentication,
+    is_alone: bool,
+) -> Result<(Vec<Bound<Reserved>>, Ports), StartError> {
+    let config = configs.static_config();
+    let (mut bound, mut ports) = (Vec::new(), Ports::new());
+    for endpoint in &config.listeners {
+        let gate = match authentication.gate(endpoint, &configs.current()).await {
+            Ok(gate) => gate,
+            // The node's broker and its controller need no listener to talk to each other.
+            Err(error) if is_alone && kind(endpoint, config) == ListenerKind::Controller => {
+                warn!("listener {} stays closed: {error}", endpoint.listener);
+                continue;
+            }
+            Err(error) => {
+                let is_dynamic = configs.current().differences(config).any(|name| error.0.contains(name));
+                let origin = if is_dynamic { " (kafka-configs has set this, and it counts before the properties)" } else { "" };
+                return Err(StartError::Config(format!("listener {}: {error}{origin}", endpoint.listener)));
+            }
+        };
+        if let Some(opened) = open_one(endpoint, gate, config, &ports).await? {
+            ports.insert(Arc::clone(&opened.name), opened.port);
+            bound.push(opened);
+        }
+    }
+    Ok((bound, ports))
+}
+
+/// Reserves the port of one listener. `others` are the ports that the node has already.
+pub(crate) async fn open_one(
+    endpoint: &Endpoint,
+    gate: Option<Arc<Gate>>,
+    config: &BrokerConfig,
+    others: &Ports,
+) -> Result<Option<Bound<Reserved>>, StartError> {
+    let kind = kind(endpoint, config);
+    let (sockets, port) = match reserve(endpoint.host.as_deref().unwrap_or_default(), endpoint.port, config, others).await {
+        Err(error) if kind == ListenerKind::Controller => {
+            // Several nodes on one machine may share a properties file and differ only in --listen
+            // and --data. Then they have the same controller port, and only one of them can open
+            // it.
+            warn!("listener {} stays closed: {error}; tools cannot use --bootstrap-controller with this node", endpoint.listener);
+            return Ok(None);
+        }
+        listening => listening?,
+    };
+    if gate.is_some() {
+        info!("listener {} speaks {} on port {port}", endpoint.listener, endpoint.security_protocol);
+    }
+    Ok(Some(Bound { name: endpoint.listener.as_str().into(), kind, gate, sockets, port }))
+}
+
+pub(super) fn kind(endpoint: &Endpoint, config: &BrokerConfig) -> ListenerKind {
+    if config.controller_listener_names.contains(&endpoint.listener) { ListenerKind::Controller } else { ListenerKind::Broker }
+}
+
+/// Opens the endpoint for metrics if one is configured, and logs its address.
+pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListener>, StartError> {
+    let Some(address) = config.originals().get(METRICS_LISTENER).filter(|address| !address.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let invalid = || StartError::Config(format!("{METRICS_LISTENER}={address}: expected HOST:PORT"));
+    let (scheme, rest) = split_scheme(address);
+    let (host, port) = split_host_port(rest, Brackets::Any).filter(|(host, _)| !host.contains('/')).ok_or_else(invalid)?;
+    let port: u16 = port.parse().map_err(|_| invalid())?;
+    // This port opens before the others, and must not take one of theirs.
+    let address_of = |host: &str| host.parse::<IpAddr>().ok().filter(|address| !address.is_unspecified());
+    let is_apart = |other: &Endpoint| address_of(host).zip(other.host.as_deref().and_then(address_of)).is_some_and(|(a, b)| a != b);
+    if let Some(other) = config.listeners.iter().find(|other| port != 0 && other.port == port && !is_apart(other)) {
+        let source = io::Error::new(ErrorKind::AddrInUse, format!("this node's listener {} has the port already", other.listener));
+        return Err(StartError::Listen { address: address.clone(), source });
+    }
+    let (sockets, port) = reserve(host, port, config, &Ports::new()).await?;
+    let listeners = listen(sockets)?;
+    info!("metrics on {scheme}://{}/metrics", host_and_port(if is_wildcard(host) { "localhost" } else { host }, port));
+    Ok(listeners)
+}
+
+/// Reserves `port` at every address of `host`. If another listener of this node uses the port, the
+/// error says so.
+async fn reserve(host: &str, port: u16, config: &BrokerConfig, others: &Ports) -> Result<(Vec<Reserved>, u16), StartError> {
+    let failed = |source: io::Error| {
+        let own = others.iter().find(|&(_, &taken)| taken == port).filter(|_| source.kind() == ErrorKind::AddrInUse);
+        let source = match own {
+            Some((name, _)) => io::Error::new(source.kind(), format!("this node's listener {name} has the port already")),
+            None => source,
+        };
+        StartError::Listen { address: host_and_port(if host.is_empty() { "0.0.0.0" } else { host }, port), source }
+    };
+    let listeners = ports::open(host, port, SocketOptions::of(config)).await.map_err(failed)?;
+    let port = listeners[0].local_addr().map_err(failed)?.port();
+    Ok((listeners, port))
+}
+
+/// The addresses to which clients are told to connect.
+pub(crate) struct Advertised {
+    pub(crate) brokers: Vec<image::Endpoint>,
+    /// The first listener of `controller.listener.names`, if its port is open.
+    pub(crate) controller: Option<VoterEndpoint>,
+}
+
+/// Returns the configured host names with the open ports. A listener for all addresses is
+/// advertised with the machine's name.
+pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertised {
+    let is_open = |endpoint: &&Endpoint| ports.contains_key(endpoint.listener.as_str());
+    let first = config.controller_listener_names.first();
+    let controller = config.controller_listeners().filter(is_open).find(|endpoint| Some(&endpoint.listener) == first);
+    let controller = controller.map(|endpoint| advertised_controller(config, endpoint));
+    let named = |endpoint: &Endpoint| endpoint.host.clone().filter(|host| !is_wildcard(host));
+    let machine = match config.advertised_listeners.iter().chain(&controller).all(|endpoint| named(endpoint).is_some()) {
+        true => String::new(),
+        false => host_name::canonical().await,
+    };
+    let host = |endpoint: &Endpoint| named(endpoint).unwrap_or_else(|| machine.clone());
+    let port = |endpoint: &Endpoint| match endpoint.port {
+        0 => ports.get(endpoint.listener.as_str()).copied().unwrap_or(0),
+        port => port,
+    };
+    let brokers = config.advertised_listeners.iter().map(|endpoint| image::Endpoint {
+        name: endpoint.listener.clone(),
+        host: host(endpoint),
+        port: port(endpoint),
+        security_protocol: endpoint.security_protocol.code(),
+    });
+    Advertised {
+        brokers: brokers.collect(),
+        controller: controller.map(|endpoint| VoterEndpoint { host: host(&endpoint), port: port(&endpoint), name: endpoint.listener }),
+    }
+}
+
+/// Returns the controller's listener, with the address from `advertised.listeners` if there is one.
+fn advertised_controller(config: &BrokerConfig, listener: &Endpoint) -> Endpoint {
+    let advertised = config.advertised_controller_listeners.iter().find(|advertised| advertised.listener == listener.listener);
+    advertised.unwrap_or(listener).clone()
+}

@@ -1,0 +1,236 @@
+//! Opens ports: one socket for each address of a host name, all at the same port.
+//!
+//! Invariant: clients that use one name reach one broker. `localhost`, for example, is both
+//! `127.0.0.1` and `::1`, and each client chooses which of them it tries first. So if another
+//! program uses the port at any of the name's addresses, no socket is opened.
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::time::Duration;
+
+use ottla_control_plane::config::BrokerConfig;
+use ottla_control_plane::config::endpoint::is_wildcard;
+use tokio::net::{TcpListener, TcpSocket};
+
+/// How many ports are tried to find one that is free at every address.
+const FREE_PORT_ATTEMPTS: u32 = 20;
+
+/// The options of the sockets. Connections inherit the buffer sizes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SocketOptions {
+    pub(crate) backlog: u32,
+    /// `None` lets the operating system choose the size and adapt it to the connection.
+    pub(crate) send_buffer_bytes: Option<u32>,
+    pub(crate) receive_buffer_bytes: Option<u32>,
+}
+
+impl SocketOptions {
+    /// Differs: the buffer sizes take effect only if the properties set them. Kafka's default of
+    /// 100 kB is less than what operating systems choose today.
+    pub(crate) fn of(config: &BrokerConfig) -> SocketOptions {
+        let set = |name: &str, size: i32| u32::try_from(size).ok().filter(|_| config.originals().contains_key(name));
+        SocketOptions {
+            backlog: u32::try_from(config.socket_listen_backlog_size).ok().filter(|&size| size > 0).unwrap_or(50),
+            send_buffer_bytes: set("socket.send.buffer.bytes", config.socket_send_buffer_bytes),
+            receive_buffer_bytes: set("socket.receive.buffer.bytes", config.socket_receive_buffer_bytes),
+        }
+    }
+}
+
+/// Returns `HOST:PORT` in the form of bootstrap.servers, with an IPv6 address in brackets.
+pub(crate) fn host_and_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+/// A socket that keeps its port from other programs, and takes no connections until it listens.
+#[derive(Debug)]
+pub(crate) struct Reserved {
+    socket: TcpSocket,
+    backlog: u32,
+}
+
+impl Reserved {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+
+    pub(crate) fn listen(self) -> io::Result<TcpListener> {
+        // Java does the same. It lets a broker start again while connections of the previous process
+        // are still closing.
+        self.socket.set_reuseaddr(true)?;
+        self.socket.listen(self.backlog)
+    }
+}
+
+/// Reserves every address of `host`. For port 0 it chooses a port that is free on all of them. It
+/// ignores an address that the machine does not have if another one is left, because `localhost`
+/// may have an IPv6 address although IPv6 is off. The text of an error names the cause and, if
+/// possible, what to do.
+pub(crate) async fn open(host: &str, port: u16, options: SocketOptions) -> io::Result<Vec<Reserved>> {
+    let addresses = addresses(host, port).await?;
+    let mut attempts = if port == 0 { FREE_PORT_ATTEMPTS } else { 1 };
+    loop {
+        attempts -= 1;
+        match open_all(&addresses, options) {
+            Err(error) if error.kind() == ErrorKind::AddrInUse && attempts > 0 => {}
+            result => return result,
+        }
+    }
+}
+
+async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if is_wildcard(host) {
+        return Ok(vec![SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))]);
+    }
+    let unresolved = |error: io::Error| {
+        let text = error.to_string();
+        let reason = text.strip_prefix("failed to lookup address information: ").unwrap_or(&text);
+        io::Error::new(error.kind(), format!("cannot resolve '{host}': {reason}"))
+    };
+    let mut addresses: Vec<SocketAddr> = Vec::new();
+    for address in tokio::net::lookup_host((host, port)).await.map_err(unresolved)? {
+        // A hosts file may name one address twice, and then the second socket would find its port
+        // in use.
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+    }
+    Ok(addresses)
+}
+
+fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<Reserved>> {
+    let mut listeners: Vec<Reserved> = Vec::new();
+    let mut failure = None;
+    for &(mut address) in addresses {
+        if let Some(first) = listeners.first() {
+            address.set_port(first.local_addr()?.port());
+        }
+        match reserve(address, options) {
+            Ok(listener) => listeners.push(listener),
+            Err(error) if error.kind() == ErrorKind::AddrInUse => return Err(explained(&error, address, addresses.len() == 1)),
+            Err(error) => drop(failure.get_or_insert_with(|| explained(&error, address, addresses.len() == 1))),
+        }
+    }
+    match failure {
+        Some(failure) if listeners.is_empty() => Err(failure),
+        None if listeners.is_empty() => Err(io::Error::new(ErrorKind::AddrNotAvailable, "the host has no address")),
+        _ => Ok(listeners),
+    }
+}
+
+/// Returns the error with a text that names the cause.
+fn explained(error: &io::Error, address: SocketAddr, is_only: bool) -> io::Error {
+    let text = match error.kind() {
+        ErrorKind::AddrInUse if is_only => "the address is in use (by another broker?)".to_owned(),
+        ErrorKind::AddrInUse => format!("{address} is in use (by another broker?)"),
+        ErrorKind::AddrNotAvailable => format!("this machine has no address {}", address.ip()),
+        ErrorKind::PermissionDenied if address.port() < 1024 => "ports below 1024 need root or CAP_NET_BIND_SERVICE".to_owned(),
+        _ => error.to_string(),
+    };
+    io::Error::new(error.kind(), text)
+}
+
+/// Sockets with `SO_REUSEADDR` share a port until one of them listens, so a reserved socket does not
+/// have that option.
+fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<Reserved> {
+    let socket = match bind(address, options, false) {
+        // On macOS the attempt below succeeds beside a listener on all addresses, such as the port
+        // of a container, and would take its local clients.
+        Err(error) if error.kind() == ErrorKind::AddrInUse && cfg!(not(target_os = "linux")) && is_answered(address) => return Err(error),
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            // Perhaps only connections of the previous process are left. An attempt to listen tells.
+            drop(bind(address, options, true)?.listen(1)?);
+            let socket = bind(address, options, true)?;
+            socket.set_reuseaddr(false)?;
+            socket
+        }
+        bound => bound?,
+    };
+    Ok(Reserved { socket, backlog: options.backlog })
+}
+
+/// Returns whether a program accepts connections at an address of this machine.
+fn is_answered(mut address: SocketAddr) -> bool {
+    if address.ip().is_unspecified() {
+        address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+    }
+    TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok()
+}
+
+fn bind(address: SocketAddr, options: SocketOptions, reuses_address: bool) -> io::Result<TcpSocket> {
+    let socket = match address.ip() {
+        IpAddr::V4(_) => TcpSocket::new_v4()?,
+        IpAddr::V6(_) => {
+            let socket = TcpSocket::new_v6()?;
+            // IPv4 has a socket of its own, so that its clients keep their IPv4 addresses.
+            rustix::net::sockopt::set_ipv6_v6only(&socket, true)?;
+            socket
+        }
+    };
+    socket.set_reuseaddr(reuses_address)?;
+    if let Some(size) = options.send_buffer_bytes {
+        socket.set_send_buffer_size(size)?;
+    }
+    if let Some(size) = options.receive_buffer_bytes {
+        socket.set_recv_buffer_size(size)?;
+    }
+    socket.bind(address)?;
+    Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OPTIONS: SocketOptions = SocketOptions { backlog: 50, send_buffer_bytes: None, receive_buffer_bytes: None };
+
+    fn address(text: &str) -> SocketAddr {
+        text.parse().expect("an address")
+    }
+
+    #[tokio::test]
+    async fn a_name_is_refused_when_one_of_its_addresses_is_taken() {
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let port = taken.local_addr().expect("its address").port();
+        let both = [SocketAddr::from(([127, 0, 0, 2], port)), SocketAddr::from(([127, 0, 0, 1], port))];
+        let error = open_all(&both, OPTIONS).expect_err("taken");
+        assert_eq!(error.to_string(), format!("127.0.0.1:{port} is in use (by another broker?)"));
+    }
+
+    #[tokio::test]
+    async fn an_address_of_another_machine_is_passed_over() {
+        // No machine has an address of 192.0.2.0/24, which is reserved for documentation.
+        let listeners = open_all(&[address("192.0.2.1:0"), address("127.0.0.1:0")], OPTIONS).expect("one address is left");
+        assert_eq!(listeners.len(), 1);
+        let error = open_all(&[address("192.0.2.1:0")], OPTIONS).expect_err("no address is left");
+        assert_eq!(error.to_string(), "this machine has no address 192.0.2.1");
+    }
+
+    #[tokio::test]
+    async fn every_address_of_the_machine_is_one_broker() {
+        for host in ["", "0.0.0.0", "::"] {
+            let listeners = open(host, 0, OPTIONS).await.expect("a free port");
+            let ports: Vec<u16> = listeners.iter().map(|listener| listener.local_addr().expect("bound").port()).collect();
+            assert!(ports.iter().all(|port| *port == ports[0]), "{ports:?}");
+            let error = open("0.0.0.0", ports[0], OPTIONS).await.expect_err("taken");
+            assert!(error.to_string().contains("is in use"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_listener_on_all_addresses_and_one_on_localhost_exclude_each_other() {
+        for (first, second) in [("0.0.0.0", "127.0.0.1"), ("127.0.0.1", "0.0.0.0")] {
+            let taken = std::net::TcpListener::bind((first, 0)).expect("a port");
+            let wanted = address(&format!("{second}:{}", taken.local_addr().expect("its address").port()));
+            assert!(is_answered(wanted));
+            assert_eq!(reserve(wanted, OPTIONS).expect_err("taken").kind(), ErrorKind::AddrInUse);
+        }
+        let silent = reserve(address("127.0.0.1:0"), OPTIONS).expect("a port");
+        assert!(!is_answered(silent.local_addr().expect("its address")));
+    }
+
+    #[test]
+    fn an_ipv6_address_is_written_in_brackets() {
+        assert_eq!((host_and_port("::1", 1), host_and_port("a.b", 1)), ("[::1]:1".to_owned(), "a.b:1".to_owned()));
+    }
+}

@@ -1,0 +1,292 @@
+//! The broker's part of a node: topics, and the coordinators that keep their state in them. Source:
+//! `BrokerServer`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_control_plane::backup_state::Backups;
+use ottla_control_plane::config::tiering::TieringConfig;
+use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
+use ottla_control_plane::controller_link::lifecycle::{CordonedDirectories, Lifecycle, LifecycleOptions};
+use ottla_control_plane::quorum::{BrokerOptions, QuorumError};
+use ottla_data_plane::context::{Broker, Node, Role};
+use ottla_data_plane::coordinators::add_partitions_to_txn::AddPartitionsToTxn;
+use ottla_data_plane::coordinators::group::GroupCoordinator;
+use ottla_data_plane::coordinators::producer_ids::ProducerIds;
+use ottla_data_plane::coordinators::share::ShareCoordinator;
+use ottla_data_plane::coordinators::share_persister::SharePersister;
+use ottla_data_plane::coordinators::streams_topics::StreamsTopics;
+use ottla_data_plane::coordinators::transaction::TransactionCoordinator;
+use ottla_data_plane::fetch_session::FetchSessions;
+use ottla_data_plane::inter_broker::InterBroker;
+use ottla_data_plane::metrics::telemetry::Telemetry;
+use ottla_data_plane::net::listener::Admissions;
+use ottla_data_plane::remote_reads::RemoteReads;
+use ottla_data_plane::schema_validation::SchemaValidation;
+use ottla_data_plane::share::SharePartitions;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::raft::log::RaftLogError;
+use ottla_log::storage::log_dirs::LogDirs;
+use ottla_replication::append_queue::AppendQueue;
+use ottla_replication::replicas::Replicas;
+use ottla_server_common::tasks::boxed;
+use ottla_tiering::{Tier, Tiering, TieringParts};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use tokio::sync::Notify;
+use tokio::task::{JoinHandle, JoinSet};
+use tracing::{error, warn};
+
+use super::hung_disks::{GivenUp, HungDisks};
+use super::parts::NodeParts;
+use super::start_error::StartError;
+use super::startup_topics::StartupTopics;
+use super::{housekeeping, replication};
+use crate::backup::last::{self, LastBackup};
+use crate::net::acceptors;
+use crate::net::endpoints::Bound;
+use crate::net::ports::Reserved;
+
+/// How long a shutdown waits for regular work on the logs that is still running.
+const HOUSEKEEPING_PATIENCE: Duration = Duration::from_secs(30);
+/// How long other brokers may take to take over the partitions that this one leads.
+const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(60);
+
+/// How long clients can still ask a broker that has handed its partitions over who leads them now.
+/// A client that finds its connection closed must search for the new leader, which takes longer.
+const FAREWELL: Duration = Duration::from_millis(100);
+
+/// The parts of a broker that follow the metadata. They exist before the quorum runs.
+pub(super) struct BrokerParts {
+    config: Arc<BrokerConfig>,
+    random: Random,
+    lifecycle: LifecycleOptions,
+    replicas: Arc<Replicas>,
+    groups: Arc<GroupCoordinator>,
+    producer_ids: Arc<ProducerIds>,
+    inter_broker: Arc<InterBroker>,
+    transactions: Arc<TransactionCoordinator>,
+    telemetry: Arc<Telemetry>,
+    share_coordinator: Arc<ShareCoordinator>,
+    share_persister: Arc<SharePersister>,
+    shares: Arc<SharePartitions>,
+    remote_reads: Option<Arc<RemoteReads>>,
+    schema_validation: Arc<SchemaValidation>,
+    tier: Option<Arc<Tier>>,
+}
+
+impl BrokerParts {
+    pub(super) fn new(
+        config: Arc<BrokerConfig>,
+        node: &NodeParts,
+        log_dirs: &Arc<LogDirs>,
+        registration: BrokerOptions,
+        tiering: Option<TieringConfig>,
+        mut random: Random,
+    ) -> BrokerParts {
+        let (dynamic_config, clock): (&Arc<DynamicConfig>, &Arc<dyn Clock>) = (node.dynamic_config(), node.clock());
+        let log_configs = {
+            let dynamic_config = Arc::clone(dynamic_config);
+            Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.log_config(image, topic))
+        };
+        let record_limits = {
+            let dynamic_config = Arc::clone(dynamic_config);
+            Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.max_decompressed_message_bytes(image, topic))
+        };
+        let tier_configs = {
+            let dynamic_config = Arc::clone(dynamic_config);
+            Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.current().tier_config(image, topic))
+        };
+        let credentials = node.authentication().outgoing.to_brokers();
+        // A dynamic `num.replica.fetchers` counts from the next start, which is now.
+        let replicas = replication::replicas(
+            &dynamic_config.current(),
+            clock,
+            log_dirs,
+            log_configs,
+            record_limits,
+            tier_configs,
+            credentials.clone(),
+        );
+        replicas.host().await_registration(registration.incarnation_id);
+        let tier = tiering.map(Tier::new);
+        if let Some(tier) = &tier {
+            replicas.tier_with(Arc::clone(tier) as _);
+        }
+        let groups = Arc::new(GroupCoordinator::new(Arc::clone(dynamic_config), Arc::clone(clock), Arc::clone(&replicas)));
+        let producer_ids = Arc::new(ProducerIds::new(config.node_id));
+        let inter_broker = InterBroker::new(&config, Arc::clone(node.metadata()), credentials);
+        let transactions = Arc::new(TransactionCoordinator::new(
+            &config,
+            Arc::clone(clock),
+            Arc::clone(&replicas),
+            Arc::clone(&groups),
+            Arc::clone(&producer_ids),
+            Arc::clone(&inter_broker),
+        ));
+        let (max_bytes, has_subscriptions) = (config.long("telemetry.max.bytes"), Arc::clone(&node.has_telemetry_subscriptions));
+        let telemetry = Arc::new(Telemetry::new(max_bytes, Arc::clone(clock), Random::new(random.next_u64()), has_subscriptions));
+        let share_coordinator = ShareCoordinator::new(&config, Arc::clone(clock), Arc::clone(&replicas));
+        let share_persister = SharePersister::new(Arc::clone(&share_coordinator), Arc::clone(&inter_broker));
+        let remote_reads = tier.clone().map(|tier| RemoteReads::new(tier, Arc::clone(dynamic_config), Arc::clone(clock)));
+        let shares = SharePartitions::new(
+            Arc::clone(dynamic_config),
+            Arc::clone(clock),
+            Arc::clone(&replicas),
+            Arc::clone(&share_persister),
+            remote_reads.clone(),
+        );
+        BrokerParts {
+            lifecycle: LifecycleOptions::new(&config, registration, cordoned_directories(dynamic_config, log_dirs)),
+            config,
+            random,
+            replicas,
+            groups,
+            producer_ids,
+            inter_broker,
+            transactions,
+            telemetry,
+            share_coordinator,
+            share_persister,
+            shares,
+            remote_reads,
+            schema_validation: Arc::default(),
+            tier,
+        }
+    }
+
+    pub(super) fn replicas(&self) -> &Arc<Replicas> {
+        &self.replicas
+    }
+
+    /// Returns the parts that follow the metadata. The partitions come before the coordinators that
+    /// read them, and after the rules for what they may take.
+    pub(super) fn publishers(&self) -> Vec<Arc<dyn Publisher>> {
+        let mut publishers: Vec<Arc<dyn Publisher>> = vec![
+            Arc::clone(&self.telemetry) as _,
+            Arc::clone(&self.schema_validation) as _,
+            Arc::clone(&self.replicas) as _,
+            Arc::clone(&self.groups) as _,
+            Arc::clone(&self.transactions) as _,
+            Arc::clone(&self.share_coordinator) as _,
+            Arc::clone(&self.shares) as _,
+        ];
+        publishers.extend(self.tier.clone().map(|tier| tier as Arc<dyn Publisher>));
+        publishers
+    }
+
+    /// Registers the broker, and returns when clients can connect on the listeners in `reserved`.
+    /// Until then they refuse connections, because probes take an open port for a broker that serves.
+    pub(super) async fn start(
+        self,
+        node: Arc<Node>,
+        reserved: Vec<Bound<Reserved>>,
+        admissions: Arc<Admissions>,
+        given_up: GivenUp,
+        topics: &StartupTopics,
+    ) -> Result<BrokerRole, StartError> {
+        let config = self.config;
+        let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&node.metadata), self.lifecycle);
+        tokio::select! {
+            biased;
+            // Without its metadata log the broker would never catch up.
+            reason = node.controller.failed() => {
+                return Err(QuorumError::from(RaftLogError::Failed(format!("the controller failed: {reason}"))).into());
+            }
+            unfenced = lifecycle.unfenced() => unfenced.map_err(|code| QuorumError::RegistrationRefused { code })?,
+        }
+        let backups = Backups::new(&config).map(Arc::new);
+        if let Some(tier) = self.tier.as_ref().filter(|_| backups.is_some()) {
+            boxed(last::take_back(tier.storage().clone(), node.cluster_id.clone(), config.node_id)).await;
+        }
+        Box::pin(topics.create_before_listening(&node)).await;
+        let bound = reserved.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
+        let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
+        let tiering = self.tier.map(|tier| {
+            let parts = TieringParts {
+                cluster_id: node.cluster_id.clone(),
+                config: Arc::clone(&node.dynamic_config),
+                controller: node.controller.clone(),
+                metadata: Arc::clone(&node.metadata),
+                replicas: Arc::clone(&self.replicas),
+                credentials: node.authentication.outgoing.to_brokers(),
+            };
+            Tiering::new(tier, parts)
+        });
+        let broker = Arc::new(Broker {
+            streams_topics: Arc::new(StreamsTopics::new(node.controller.clone(), Arc::clone(&node.clock))),
+            fetch_sessions: FetchSessions::new(slots, self.random),
+            backups,
+            topics_in_creation: Arc::default(),
+            replica_moves: Notify::new(),
+            append_queue: AppendQueue::new(Arc::clone(&node.clock)).trusting(config.trusts_compressed_batches()),
+            node,
+            replicas: self.replicas,
+            producer_ids: self.producer_ids,
+            groups: self.groups,
+            add_partitions_to_txn: AddPartitionsToTxn::new(Arc::clone(&self.transactions), Arc::clone(&self.inter_broker)),
+            inter_broker: self.inter_broker,
+            transactions: self.transactions,
+            telemetry: self.telemetry,
+            share_coordinator: self.share_coordinator,
+            share_persister: self.share_persister,
+            shares: self.shares,
+            remote_reads: self.remote_reads,
+            schema_validation: self.schema_validation,
+            tiering,
+        });
+        let accepting = tokio::spawn(boxed(acceptors::run(Role::Broker(Arc::clone(&broker)), Arc::clone(&config), bound, admissions)));
+        let housekeeping = housekeeping::start(&config, &broker, &given_up);
+        Ok(BrokerRole { broker, lifecycle, accepting, housekeeping })
+    }
+}
+
+/// A broker that serves clients.
+pub(super) struct BrokerRole {
+    pub(super) broker: Arc<Broker>,
+    lifecycle: Lifecycle,
+    accepting: JoinHandle<()>,
+    pub(super) housekeeping: JoinSet<()>,
+}
+
+impl BrokerRole {
+    /// Hands the partitions over and ends the connections. Requests that are waiting get no
+    /// response.
+    pub(super) async fn shutdown(&mut self, disks: &HungDisks) {
+        let config = self.broker.config();
+        let hand_over = || disks.unless_hung(Some(&config.metadata_log_dir), self.lifecycle.controlled_shutdown(SHUTDOWN_PATIENCE));
+        let last_backup = disks.unless_hung(None, Box::pin(LastBackup::prepare(&self.broker))).await.flatten();
+        // Other brokers copy records from this one until they know the new leaders, and clients are
+        // told who these are. Without other brokers, clients lose their connections first.
+        let has_successors = self.broker.has_successors();
+        if has_successors {
+            hand_over().await;
+            tokio::time::sleep(FAREWELL).await;
+        }
+        self.broker.begin_shutdown();
+        if let Some(Err(failure)) = disks.unless_hung(None, &mut self.accepting).await {
+            error!("accepting connections failed: {failure}");
+        }
+        let ended = async { while self.housekeeping.join_next().await.is_some() {} };
+        if tokio::time::timeout(HOUSEKEEPING_PATIENCE, disks.unless_hung(None, ended)).await.is_err() {
+            warn!("closing the logs while a compaction or deletion is still running");
+        }
+        if !has_successors {
+            hand_over().await;
+        }
+        disks.unless_hung(None, self.broker.replicas.stop_fetching()).await;
+        if let Some(last_backup) = last_backup {
+            disks.unless_hung(None, Box::pin(last_backup.make())).await;
+        }
+    }
+}
+
+/// Returns a function that returns the log directories in `cordoned.log.dirs`.
+fn cordoned_directories(dynamic_config: &Arc<DynamicConfig>, log_dirs: &Arc<LogDirs>) -> CordonedDirectories {
+    let (dynamic_config, log_dirs) = (Arc::clone(dynamic_config), Arc::clone(log_dirs));
+    Box::new(move || {
+        let config = dynamic_config.current();
+        log_dirs.directories().into_iter().filter(|dir| config.is_cordoned(&dir.path) && !dir.id.is_zero()).map(|dir| dir.id).collect()
+    })
+}

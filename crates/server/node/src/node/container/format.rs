@@ -1,0 +1,150 @@
+//! Decides how the new directories of a container are formatted, and has `kafka-storage` do it.
+//!
+//! Invariant: a node whose settings name any other node joins it or refuses to start. It never founds
+//! a cluster of its own, because clients would see a different part of the records on each node.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Error, bail};
+use ottla_control_plane::config::BrokerConfig;
+use ottla_log::metadata::config::container::{Account, Accounts, INITIAL_CONTROLLERS, SKIP_FORMAT, Variables};
+use ottla_log::metadata::config::directory_names;
+use ottla_log::metadata::config::variables::CLUSTER_ID;
+use ottla_log::storage::meta_properties::META_PROPERTIES;
+use ottla_wire::common::config_providers;
+use ottla_wire::internal::Collect;
+use tempfile::NamedTempFile;
+
+use super::say;
+use crate::node::{founding, missing_disk};
+
+/// The cluster id of `apache/kafka`, for containers that are told none.
+const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+
+/// What `kafka-storage` requires, and a node without roles chooses for itself.
+const ROLES_OF_SOLE_NODE: &str = "process.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n\
+    listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\ncontroller.quorum.bootstrap.servers=localhost:9093\n";
+
+/// Returns the setting or the variable that names other nodes, if there is one.
+pub(super) fn other_nodes(config: &BrokerConfig, variables: Variables<'_>) -> anyhow::Result<Option<String>> {
+    let initial = variables.get(INITIAL_CONTROLLERS).map_err(Error::msg)?.unwrap_or_default();
+    let own = format!("{}@", config.node_id);
+    if let Some(other) = initial.split(',').map(str::trim).find(|voter| !voter.is_empty() && !voter.starts_with(&own)) {
+        return Ok(Some(format!("{INITIAL_CONTROLLERS} names {other}")));
+    }
+    // The first controller of a cluster begins without brokers.
+    let found =
+        if config.is_broker() { founding::other_nodes(config).map(|(found, _)| found) } else { founding::other_controllers(config) };
+    Ok(found)
+}
+
+/// Formats the directories unless one of them is formatted. `others` is from [`other_nodes`].
+pub(super) fn if_new(
+    program: &Path,
+    file: &Path,
+    config: &BrokerConfig,
+    variables: Variables<'_>,
+    others: Option<&str>,
+) -> anyhow::Result<()> {
+    // A directory that cannot be read may be formatted. The node says what is wrong with it.
+    if config.log_dirs.iter().chain([&config.metadata_log_dir]).any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true)) {
+        return Ok(());
+    }
+    directory_names::check(config.originals())?;
+    // A container that is started again has its notes, and one that is created again has none.
+    missing_disk::check(&missing_disk::directories(config), "create the container again to start with an empty volume")?;
+    if variables.flag(SKIP_FORMAT).map_err(Error::msg)? == Some(true) {
+        bail!("{} is not formatted, and {SKIP_FORMAT} forbids it; run kafka-storage format first", config.metadata_log_dir.display());
+    }
+    let ids: Result<Vec<Option<String>>, String> = CLUSTER_ID.iter().map(|name| variables.get(name)).collect();
+    let cluster_id = ids.map_err(Error::msg)?.into_iter().flatten().next().unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned());
+    let mut storage = Command::new(program);
+    storage.args(["storage", "format"]).arg(format!("--cluster-id={cluster_id}")).args(quorum_option(config, variables, others)?);
+
+    // Every user of the machine can read a command line, so passwords go through files.
+    let mut files = Vec::new();
+    let mut keep = |text: &str| -> anyhow::Result<String> {
+        let beside = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let mut kept = NamedTempFile::new_in(beside).or_else(|_| NamedTempFile::new()).context("cannot create a temporary file")?;
+        kept.write_all(text.as_bytes()).context("cannot write a temporary file")?;
+        let path = kept.path().display().to_string();
+        files.push(kept);
+        Ok(path)
+    };
+    // `ottla environment` has refused incomplete users if a listener of this node needs them.
+    let accounts = Accounts::read(variables).ok();
+    for (mechanism, Account { name, password }) in accounts.iter().flat_map(|accounts| scram_users(config, accounts)) {
+        let password = resolved_password(config, name, password)?;
+        storage.arg("--add-scram").arg(format!("{mechanism}=[name={name},password-file={}]", keep(&password)?));
+    }
+    if config.roles_are_given() {
+        storage.arg("--config").arg(file);
+    } else {
+        let own = config.originals().iter().filter(|(name, _)| *name == "node.id" || directory_names::CONFIGS.contains(&name.as_str()));
+        let own: Vec<String> = own.map(|(name, value)| format!("{name}={}\n", value.trim().replace('\\', r"\\"))).collect();
+        storage.arg("--config").arg(keep(&format!("{ROLES_OF_SOLE_NODE}{}", own.concat()))?);
+    }
+    let status = storage.stdin(Stdio::null()).stdout(Stdio::null()).status().context("cannot run kafka-storage")?;
+    if !status.success() {
+        bail!("{} could not be formatted, for the reason above", config.metadata_log_dir.display());
+    }
+    Ok(())
+}
+
+/// Resolves or refuses a reference, as the node does for PLAIN. Otherwise its text would log in.
+fn resolved_password(config: &BrokerConfig, user: &str, text: &str) -> anyhow::Result<String> {
+    let providers = config.originals().iter().filter(|(name, _)| name.starts_with("config.providers"));
+    let mut values: BTreeMap<String, String> = providers.map(|(name, value)| (name.clone(), value.clone())).collect_map();
+    let key = format!("user_{user}.password");
+    values.insert(key.clone(), text.to_owned());
+    config_providers::resolve_strictly(&mut values, |_| true)?;
+    values.remove(&key).context("a password is missing")
+}
+
+/// Returns the option of `kafka-storage format` that says where the first voters come from.
+fn quorum_option(config: &BrokerConfig, variables: Variables<'_>, others: Option<&str>) -> anyhow::Result<Option<String>> {
+    let initial = variables.get(INITIAL_CONTROLLERS).map_err(Error::msg)?;
+    let voters: Vec<i32> = config.quorum_voters().map(|(id, _)| id).collect();
+    if !config.roles_are_given() {
+        let Some(found) = others else { return Ok(Some("--standalone".to_owned())) };
+        bail!("{found}, and process.roles is not set; set KAFKA_PROCESS_ROLES and the listener for controllers on each node");
+    }
+    if let Some(found) = others.filter(|_| voters == [config.node_id]) {
+        bail!(
+            "{found}, but this node is the only one in controller.quorum.voters and would found a cluster of its own; set \
+             KAFKA_PROCESS_ROLES and the listeners, and either all voters or only the bootstrap servers"
+        );
+    }
+    if !config.is_controller() || !voters.is_empty() {
+        if initial.is_some() && config.is_controller() {
+            say(&format!("{INITIAL_CONTROLLERS} has no effect, because controller.quorum.voters names the voters"));
+        }
+        return Ok(None);
+    }
+    Ok(Some(match (initial, others) {
+        (Some(voters), _) => format!("--initial-controllers={voters}"),
+        (None, None) => "--standalone".to_owned(),
+        (None, Some(found)) => {
+            say(&format!(
+                "{found}, so this node joins a quorum that exists; the nodes of a new one need {INITIAL_CONTROLLERS} and empty volumes"
+            ));
+            "--no-initial-controllers".to_owned()
+        }
+    }))
+}
+
+/// Returns the users with which a new cluster starts, each with a mechanism that it may use.
+fn scram_users<'a>(config: &BrokerConfig, accounts: &'a Accounts) -> Vec<(&'static str, &'a Account)> {
+    let mut users = Vec::new();
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        let is_in = |setting: &str| config.originals().iter().any(|(name, value)| name.ends_with(setting) && value.contains(mechanism));
+        let clients = accounts.clients.iter().filter(|_| is_in("sasl.enabled.mechanisms"));
+        let inter_broker = accounts.inter_broker.iter().filter(|_| is_in("sasl.mechanism.inter.broker.protocol"));
+        let controller = accounts.controller.iter().filter(|_| is_in("sasl.mechanism.controller.protocol"));
+        users.extend(clients.chain(inter_broker).chain(controller).map(|account| (mechanism, account)));
+    }
+    users
+}

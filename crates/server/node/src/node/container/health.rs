@@ -1,0 +1,108 @@
+//! The health check of the image. It asks only the node itself, at its own ports and without
+//! credentials.
+//!
+//! Invariant: the check needs no other node and no advertised name. Docker Swarm puts a container's
+//! name into its DNS only when the container is healthy, so controllers would wait for each other for
+//! ever.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use ottla_control_plane::config::endpoint::is_wildcard;
+use ottla_control_plane::config::{BrokerConfig, Endpoint, SecurityProtocol};
+use ottla_wire::common::config_providers;
+
+/// The properties that say where a node listens.
+const ADDRESSES: [&str; 11] = [
+    "advertised.listeners",
+    "broker.id",
+    "controller.listener.names",
+    "controller.quorum.bootstrap.servers",
+    "controller.quorum.voters",
+    "inter.broker.listener.name",
+    "listener.security.protocol.map",
+    "listeners",
+    "node.id",
+    "process.roles",
+    "security.inter.broker.protocol",
+];
+
+/// How long the check waits for a broker whose controller runs. Nodes that start together usually
+/// have their quorum by then, so what waits for their health finds them serving.
+const QUORUM_PATIENCE: Duration = Duration::from_millis(2500);
+const ANSWER_PATIENCE: Duration = Duration::from_secs(4);
+const LOOK: Duration = Duration::from_millis(50);
+
+/// ApiVersions of version 0 with its length, the correlation id 0 and no client id.
+const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
+
+fn noted(file: &Path) -> PathBuf {
+    file.with_extension("addresses")
+}
+
+/// Writes the resolved addresses beside the node's file. The check does not get the variables that
+/// a script has set for the node, so it could not resolve them itself.
+pub(super) fn note_addresses(file: &Path, config: &BrokerConfig) -> io::Result<()> {
+    let is_address = |name: &str| ADDRESSES.contains(&name) && (name != "process.roles" || config.roles_are_given());
+    let addresses = config.originals().iter().filter(|(name, _)| is_address(name));
+    let lines: Vec<String> = addresses.map(|(name, value)| format!("{name}={}\n", value.replace(['\r', '\n'], " "))).collect();
+    std::fs::write(noted(file), lines.concat())
+}
+
+/// Returns the file that says where the node with the properties in `file` listens.
+pub(super) fn properties_file(file: &Path) -> PathBuf {
+    Some(noted(file)).filter(|noted| noted.exists()).unwrap_or_else(|| file.to_owned())
+}
+
+/// Succeeds if the node serves clients, or if it is a controller that waits for the others.
+pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<()> {
+    properties.retain(|name, _| ADDRESSES.contains(&name.as_str()) || name.starts_with("config.providers"));
+    config_providers::resolve(&mut properties)?;
+    let config = BrokerConfig::from_properties(&properties)?;
+    let failure = |endpoint: &Endpoint| format!("listener {} does not answer on port {}", endpoint.listener, endpoint.port);
+    let controller = config.controller_listeners().next();
+    let is_plain = |endpoint: &&Endpoint| endpoint.security_protocol == SecurityProtocol::Plaintext;
+    let Some(clients) = config.broker_listeners().find(is_plain).or_else(|| config.broker_listeners().next()) else {
+        return controller.map_or(Ok(()), |controller| ask(controller).with_context(|| failure(controller)));
+    };
+    let is_sole_voter = !config.roles_are_given() || config.quorum_voters().map(|(id, _)| id).eq([config.node_id]);
+    let began = Instant::now();
+    loop {
+        match (ask(clients), controller.filter(|_| !is_sole_voter)) {
+            (Err(error), Some(controller)) if error.kind() == ErrorKind::ConnectionRefused => {
+                if began.elapsed() >= QUORUM_PATIENCE {
+                    return ask(controller).with_context(|| failure(controller));
+                }
+                std::thread::sleep(LOOK);
+            }
+            (answer, _) => return answer.with_context(|| failure(clients)),
+        }
+    }
+}
+
+/// Connects to a listener, and waits for an answer unless that would need TLS or a login.
+fn ask(endpoint: &Endpoint) -> io::Result<()> {
+    let host = endpoint.host.as_deref().filter(|host| !is_wildcard(host)).unwrap_or("127.0.0.1");
+    let mut failure = io::Error::from(ErrorKind::AddrNotAvailable);
+    for address in (host, endpoint.port).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, ANSWER_PATIENCE) {
+            Ok(_) if endpoint.security_protocol != SecurityProtocol::Plaintext => return Ok(()),
+            Ok(mut stream) => {
+                stream.set_read_timeout(Some(ANSWER_PATIENCE))?;
+                stream.write_all(&API_VERSIONS)?;
+                // The whole response is read, because the node would get a reset otherwise.
+                let mut length = [0; 4];
+                stream.read_exact(&mut length)?;
+                return io::copy(&mut stream.take(u32::from_be_bytes(length).into()), &mut io::sink()).map(drop);
+            }
+            // A name may have an IPv6 address although IPv6 is off.
+            Err(_) if failure.kind() == ErrorKind::ConnectionRefused => {}
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}

@@ -1,0 +1,127 @@
+//! `ottla container` starts the node of our container image, and tells whether it is healthy. Both
+//! read the file that `ottla environment` has written, with the parser and the checks of the node.
+
+mod format;
+mod health;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{self, ExitCode};
+
+use anyhow::{Context, anyhow};
+use clap::{Arg, Command, value_parser};
+use ottla_control_plane::config::{BrokerConfig, ONE_REPLICA};
+use ottla_control_plane::loggers::AUTHORIZER;
+use ottla_log::metadata::config::container::{IN_CONTAINER, INITIAL_CONTROLLERS, Variables, brokers_asked_for};
+use ottla_wire::common::errors::one_line;
+use ottla_wire::common::loggers::checked_filter;
+use ottla_wire::common::properties;
+use ottla_wire::internal::Collect;
+
+use super::serve::advice;
+
+/// Returns the command line. It is hidden, because only the scripts of the image use it.
+pub fn command() -> Command {
+    Command::new("container")
+        .about("Format and run the node of a container, or check its health")
+        .hide(true)
+        .arg(Arg::new("action").value_name("ACTION").required(true).value_parser(["launch", "health"]))
+        .arg(Arg::new("file").value_name("FILE").required(true).value_parser(value_parser!(PathBuf)))
+}
+
+/// Runs the command with the arguments after `ottla container`.
+pub fn main(words: Vec<OsString>) -> ExitCode {
+    let matches = command().get_matches_from(std::iter::once(OsString::from("ottla container")).chain(words));
+    let file = matches.get_one::<PathBuf>("file").cloned().unwrap_or_default();
+    let is_launch = matches.get_one::<String>("action").is_some_and(|action| action == "launch");
+    let result = if is_launch { launch(&file) } else { read(&health::properties_file(&file)).and_then(health::check) };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            say(&one_line(&error));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn say(text: &str) {
+    let _ = writeln!(std::io::stderr(), "ottla container: {text}");
+}
+
+fn read(file: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+    let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    Ok(properties::read(&bytes).with_context(|| format!("{} is malformed", file.display()))?.properties)
+}
+
+/// Formats new directories, and replaces this process with the node. The node keeps the whole
+/// environment, because its properties may refer to any variable.
+fn launch(file: &Path) -> anyhow::Result<()> {
+    let environment: BTreeMap<String, String> =
+        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect_map();
+    let variables = Variables(&environment);
+    let filter = log_filter(variables).map_err(anyhow::Error::msg)?;
+    let written = read(file)?;
+    let config = BrokerConfig::from_properties(&written).map_err(|error| match advice::for_config(&error, &written) {
+        Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
+        None => error.into(),
+    })?;
+    let program = ottla_wire::internal::process::program().context("cannot find this program")?;
+    let others = format::other_nodes(&config, variables)?;
+    format::if_new(&program, file, &config, variables, others.as_deref())?;
+    if let Err(error) = health::note_addresses(file, &config) {
+        say(&format!("the health check may not find this node: {error}"));
+    }
+    let mut node = process::Command::new(program);
+    node.arg0("ottla").args(["serve", "--config"]).arg(file).env(IN_CONTAINER, "1").env("KAFKA_LOG", filter);
+    for (variable, option) in [("OTTLA_WITH", "--with"), ("OTTLA_REMOTE", "--remote"), ("OTTLA_TOPICS", "--topics")] {
+        if let Some(value) = environment.get(variable).filter(|value| !value.is_empty()) {
+            node.arg(option).arg(value);
+        }
+    }
+    if config.is_broker() {
+        for (name, value) in small_cluster(&config, variables, others.is_none()).map_err(anyhow::Error::msg)? {
+            if !config.originals().contains_key(name) {
+                node.arg("--override").arg(format!("{name}={value}"));
+            }
+        }
+    }
+    Err(node.exec()).context("cannot run the node")
+}
+
+/// Returns the defaults for a cluster whose settings show fewer than three brokers. With Kafka's three
+/// replicas, no group and no transaction could work there.
+fn small_cluster(config: &BrokerConfig, variables: Variables<'_>, is_alone: bool) -> Result<Vec<(&'static str, usize)>, String> {
+    let initial = variables.get(INITIAL_CONTROLLERS)?.map_or(0, |list| list.split(',').filter(|voter| !voter.trim().is_empty()).count());
+    let voters = config.quorum_voters().count().max(initial);
+    // The voters beside a node with both roles are taken for brokers too.
+    let counted = if is_alone { Some(1) } else { Some(voters).filter(|&voters| voters > 1 && config.is_controller()) };
+    let brokers = counted.max(brokers_asked_for(config.originals()));
+    if brokers.is_none() && voters < 3 {
+        say("groups and transactions need three brokers; with fewer, set KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR to their number");
+    }
+    let Some(brokers) = brokers.filter(|brokers| (1..3).contains(brokers)) else { return Ok(Vec::new()) };
+    let replicas = ONE_REPLICA.into_iter().map(|name| (name, if name.ends_with(".min.isr") { 1 } else { brokers }));
+    Ok(replicas.chain((is_alone && brokers == 1).then_some(("group.initial.rebalance.delay.ms", 0))).collect())
+}
+
+/// Returns the value for `KAFKA_LOG`: its own, or else what the variables for log4j say.
+fn log_filter(variables: Variables<'_>) -> Result<String, String> {
+    // In a list of a compose file, quotes become a part of the value.
+    let text = |name: &str| variables.0.get(name).map_or("", |text| text.trim().trim_matches(['"', '\'']));
+    let checked = |name: &str, text: &str| checked_filter(text).map_err(|problem| format!("{name}: {problem}"));
+    let own = checked("KAFKA_LOG", text("KAFKA_LOG"))?;
+    if !own.is_empty() {
+        return Ok(own);
+    }
+    let root = checked("KAFKA_LOG4J_ROOT_LOGLEVEL", text("KAFKA_LOG4J_ROOT_LOGLEVEL"))?;
+    let exists = |logger: &&str| logger.starts_with("ottla") || logger.split('=').next().map(str::trim) == Some(AUTHORIZER);
+    let loggers = text("KAFKA_LOG4J_LOGGERS").split(',').map(str::trim).filter(|logger| !logger.is_empty());
+    let (ours, of_java): (Vec<&str>, Vec<&str>) = loggers.partition(exists);
+    if !of_java.is_empty() {
+        say(&format!("KAFKA_LOG4J_LOGGERS: these loggers of Java do not exist here: {}", of_java.join(", ")));
+    }
+    checked("KAFKA_LOG4J_LOGGERS", &format!("{},{}", if root.is_empty() { "info" } else { &root }, ours.join(",")))
+}

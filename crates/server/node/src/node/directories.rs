@@ -1,0 +1,280 @@
+//! What a broker tells the controller about its log directories. Sources: `BrokerLifecycleManager`,
+//! `ReplicaManager.handleLogDirFailure`, `AssignmentsManager`.
+//!
+//! Each report is the difference between the directories and the metadata, so one that is lost is
+//! sent again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_control_plane::controller_link::news::untold_directories;
+use ottla_data_plane::context::Broker;
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::{MetadataImage, directory};
+use ottla_log::storage::log_dirs::{LogDir, LogDirs};
+use ottla_replication::tier::is_tiered;
+use ottla_server_common::tasks::{is_stopping, spawn_blocking};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+use super::full_disks::FullDirectories;
+
+/// How often the directories are compared with the metadata.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the epoch of the broker's last clean stop, or -1 if it may lack records that it had then.
+/// `image` is the node's own metadata from before the start.
+///
+/// Differs: Kafka asks only the directories that are left in `log.dirs`. It may then elect the empty
+/// log that it creates in the place of a missing one, or a log with a hole.
+pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> i64 {
+    let (epoch, present) = (log_dirs.previous_broker_epoch(), log_dirs.directories());
+    let mut assigned = image.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().filter_map(move |(&index, partition)| {
+            // A tiered replica that was refused is in the lost directory too, but has kept what it had.
+            let has_log = || log_dirs.log(&TopicPartition::new(topic.name.clone(), index)).is_some();
+            let is_eligible = || partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
+            partition
+                .directory(broker_id)
+                .filter(|&id| id != directory::LOST || !is_tiered(image, &topic.name) || (is_eligible() && !has_log()))
+        })
+    });
+    match assigned.find(|&id| id == directory::LOST || (!directory::is_reserved(id) && present.iter().all(|dir| dir.id != id))) {
+        Some(id) if epoch >= 0 => {
+            warn!("the log directory {id} had replicas and is not in log.dirs, so the last stop does not count as clean");
+            -1
+        }
+        _ if epoch >= 0 && has_eligible_replica_with_gap(log_dirs, image, broker_id) => -1,
+        _ => epoch,
+    }
+}
+
+/// Returns whether a replica that the controller could elect may have a hole. It would lead without
+/// those records, or without all later ones while it copies them again. Known damage does not count:
+/// nobody reads past it, and an unclean stop would cost the broker's sound replicas their eligibility.
+fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> bool {
+    for topic in image.topics.iter() {
+        for (&index, partition) in topic.partitions.iter() {
+            if partition.replicas.len() < 2 || !(partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id)) {
+                continue;
+            }
+            let topic_partition = TopicPartition::new(topic.name.clone(), index);
+            let Some(log) = log_dirs.log(&topic_partition) else { continue };
+            // A failure takes the directory offline.
+            if !log.unexplained_gaps().is_ok_and(|gaps| gaps.is_empty()) {
+                warn!("{topic_partition} may lack records between its segments, so the last stop does not count as clean");
+                return true;
+            }
+        }
+    }
+    false
+}
+
+/// Tells the controller which log directories have failed, so that other brokers become the leaders
+/// of the partitions in them. A full disk counts as failed if that can happen.
+pub(super) async fn report_failures(broker: Arc<Broker>) {
+    let mut shutdown = broker.shutdown_signal();
+    let mut full = FullDirectories::default();
+    while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
+        full.check(&broker).await;
+        let own = (broker.node_id(), broker.controller.broker_epoch());
+        let failed = untold_failures(own, &broker.image(), &broker.replicas.log_dirs().directories());
+        if failed.is_empty() {
+            continue;
+        }
+        // The replicas stop fetching first, or a leader would ask for their return to the ISR.
+        let replicas = Arc::clone(&broker.replicas);
+        let _ = timeout(INTERVAL, spawn_blocking(move || replicas.take_failed_logs_offline())).await;
+        let code = ErrorCode::from_code(broker.controller.report_offline_directories(failed).await.error_code);
+        if code != ErrorCode::None {
+            warn!("the controller has not heard of the failed log directory, trying again: {}", code.name());
+        }
+    }
+}
+
+/// Returns the directories that are offline and that the broker `(id, epoch)` is registered with. A
+/// fenced broker leads nothing, and the heartbeat with its report would unfence it.
+fn untold_failures((id, epoch): (i32, i64), image: &MetadataImage, directories: &[LogDir]) -> Vec<Uuid> {
+    let Some(own) = image.cluster.broker(id).filter(|own| own.epoch == epoch && !own.fenced) else { return Vec::new() };
+    directories.iter().filter(|dir| !dir.online && own.directories.contains(&dir.id)).map(|dir| dir.id).collect()
+}
+
+/// Tells the controller in which directory each replica is. It cannot know this if a node has
+/// several directories, or a new one in place of a lost one. Otherwise, if a directory failed, its
+/// partitions would keep a leader that cannot serve them, and replicas in a new directory could
+/// never lead. Source: `AssignmentsManager`.
+pub(super) async fn report_assignments(broker: Arc<Broker>) {
+    /// The number of replicas that one request of Kafka's may contain.
+    const AT_ONCE: usize = 2250;
+    let mut shutdown = broker.shutdown_signal();
+    // The metadata and the directories with which nothing was left to report.
+    let mut settled: Option<(Arc<MetadataImage>, Vec<LogDir>)> = None;
+    let mut refusal_changes = 0;
+    while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
+        let (image, directories) = (broker.image(), broker.replicas.log_dirs().directories());
+        if std::mem::replace(&mut refusal_changes, broker.replicas.refusal_changes()) != refusal_changes {
+            settled = None;
+        }
+        if settled.take().is_some_and(|(known, known_directories)| assigns_alike(&known, &image) && known_directories == directories) {
+            settled = Some((image, directories));
+            continue;
+        }
+        let sweeping = Arc::clone(&broker);
+        let (unknown, is_final) = spawn_blocking(move || unknown_assignments(&sweeping)).await.unwrap_or_default();
+        settled = (unknown.is_empty() && is_final).then_some((image, directories));
+        for replicas in unknown.chunks(AT_ONCE) {
+            let response = broker.controller.assign_directories(replicas).await;
+            if response.error_code != ErrorCode::None.code() {
+                debug!(
+                    "the controller did not take the directories of {} replicas: {}",
+                    replicas.len(),
+                    ErrorCode::from_code(response.error_code)
+                );
+            }
+        }
+    }
+}
+
+/// Returns whether two images are known to say the same of the directories of replicas. Most new
+/// images of an idle cluster differ only in their offset, and share all topics with the last one.
+fn assigns_alike(a: &MetadataImage, b: &MetadataImage) -> bool {
+    a.features.metadata_version == b.features.metadata_version
+        && a.topics.len() == b.topics.len()
+        && a.topics.iter().zip(b.topics.iter()).all(|(a, b)| Arc::ptr_eq(a, b))
+}
+
+/// Returns the replicas that are in another directory than the metadata says, as `(topic,
+/// partition, directory)`. Also returns whether only new metadata or a failed directory can change
+/// that, which is so unless a replica is being moved or has no log yet.
+fn unknown_assignments(broker: &Broker) -> (Vec<(Uuid, i32, Uuid)>, bool) {
+    let image = broker.image();
+    if !image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
+        return (Vec::new(), true);
+    }
+    let mut is_final = broker.replicas.log_dirs().future_replicas().is_empty();
+    let partitions = broker.replicas.partitions().into_iter();
+    let replicas = partitions.filter_map(|partition| {
+        let directory = broker.replicas.directory_to_report(&partition);
+        is_final &= directory.is_some();
+        Some((partition.topic_id(), partition.topic_partition().partition, directory?))
+    });
+    let unknown = untold_directories(broker.node_id(), &image, replicas);
+    (unknown, is_final)
+}
+
+/// Keeps new replicas out of the directories in `cordoned.log.dirs`, which can change at any time.
+pub(super) async fn follow_cordoned(broker: Arc<Broker>) {
+    let mut shutdown = broker.shutdown_signal();
+    let mut config = broker.config();
+    loop {
+        broker.replicas.log_dirs().set_cordoned(|path| config.is_cordoned(path));
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(is_stopping) => return,
+            new = broker.dynamic_config.changed(&config) => config = new,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::{BrokerRegistration, Provenance};
+    use ottla_log::metadata::record::MetadataRecord;
+    use ottla_log::storage::config::LogConfig;
+    use ottla_log::storage::log::AppendOrigin;
+    use ottla_log::storage::log_dirs::LogDirsOptions;
+    use ottla_log::storage::meta_properties::MetaProperties;
+    use ottla_wire::common::clock::SystemClock;
+    use ottla_wire::protocol::batch::BatchBuilder;
+    use ottla_wire::protocol::compression::Compression;
+    use ottla_wire::protocol::messages::{NoOpRecord, PartitionRecord, TopicRecord};
+
+    #[test]
+    fn a_failure_is_reported_until_the_metadata_shows_it() {
+        let [sound, failed] = [1_000, 2_000].map(Uuid::from_u128);
+        let directories = [sound, failed].map(|id| LogDir { path: "dir".into(), id, online: id == sound, cordoned: false });
+        let untold = |registered: &[Uuid]| {
+            let mut image = MetadataImage::default();
+            let own = BrokerRegistration { id: 1, epoch: 20, directories: registered.to_vec(), ..Default::default() };
+            image.cluster.brokers.insert(1, Arc::new(own));
+            untold_failures((1, 20), &image, &directories)
+        };
+        assert_eq!((untold(&[sound, failed]), untold(&[sound])), (vec![failed], vec![]));
+    }
+
+    #[test]
+    fn only_a_change_of_topics_makes_the_broker_look_at_its_replicas_again() {
+        let topic_id = Uuid::from_u128(7);
+        let after = |image: &Arc<MetadataImage>, record: MetadataRecord| {
+            let mut delta = MetadataDelta::new(Arc::clone(image));
+            delta.replay(&record).expect("a valid record");
+            Arc::new(delta.apply(Provenance { offset: image.provenance.offset + 1, ..Default::default() }))
+        };
+        let first = after(&Arc::default(), TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into());
+        assert!(assigns_alike(&first, &after(&first, NoOpRecord::default().into())));
+        let (replicas, directories) = (vec![1], vec![directory::UNASSIGNED]);
+        let partition = PartitionRecord { topic_id, partition_id: 0, replicas, directories, ..Default::default() };
+        assert!(!assigns_alike(&first, &after(&first, partition.into())));
+    }
+
+    #[test]
+    fn a_stop_is_not_clean_if_a_disk_a_segment_or_a_log_has_gone_since() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [topic_id, present, removed] = [7, 1_000, 2_000].map(Uuid::from_u128);
+        let meta = MetaProperties { cluster_id: "cluster".to_owned(), node_id: 1, directory_id: Some(present) };
+        meta.write(dir.path(), "now").expect("written");
+        let start = || {
+            let options = LogDirsOptions {
+                dirs: vec![dir.path().to_owned()],
+                metadata_only_dir: None,
+                node_id: 1,
+                clock: SystemClock::shared(),
+                recovery_threads_per_data_dir: 1,
+                producer_id_expiration_ms: 1000,
+                progress: Arc::default(),
+            };
+            let log_dirs = LogDirs::open(options).expect("opened");
+            log_dirs.load_before_metadata(&|_| Arc::default());
+            log_dirs
+        };
+        let log_dirs = start();
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
+        let (batch, config) = (batch.finish().expect("a batch"), LogConfig { segment_bytes: 100, ..Default::default() });
+        let log = log_dirs.create(&TopicPartition::new("t", 0), topic_id, None, Arc::new(config)).expect("created");
+        for _ in 0..3 {
+            log.append_as_leader(&batch, 0, AppendOrigin::Client).expect("appended");
+        }
+        log_dirs.shutdown(42);
+        let epoch_with = |directory, eligible: &[i32]| {
+            let mut delta = MetadataDelta::new(Arc::default());
+            delta.replay(&TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into()).expect("a topic");
+            let partition = PartitionRecord {
+                topic_id,
+                partition_id: 0,
+                replicas: vec![1, 2],
+                directories: vec![directory, directory::UNASSIGNED],
+                eligible_leader_replicas: Some(eligible.to_vec()),
+                ..Default::default()
+            };
+            delta.replay(&partition.into()).expect("a partition");
+            previous_broker_epoch(&start(), delta.next(), 1)
+        };
+        let epoch = |directory| epoch_with(directory, &[]);
+        assert_eq!([present, directory::UNASSIGNED, removed].map(epoch), [42, 42, -1]);
+        assert_eq!(epoch_with(present, &[1]), 42);
+        std::fs::remove_file(dir.path().join("t-0/00000000000000000001.log")).expect("removed");
+        assert_eq!(epoch_with(present, &[1]), 42, "its index makes it damage, which is repaired");
+        for suffix in ["log", "index", "timeindex"] {
+            std::fs::remove_file(dir.path().join(format!("t-0/00000000000000000001.{suffix}"))).expect("removed");
+        }
+        assert_eq!((epoch_with(present, &[2]), epoch_with(present, &[1])), (42, -1));
+        std::fs::remove_dir_all(dir.path().join("t-0")).expect("removed");
+        assert_eq!(epoch(present), -1);
+    }
+}

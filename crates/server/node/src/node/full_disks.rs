@@ -1,0 +1,205 @@
+//! Decides whether a node with a full disk leaves its work to other nodes.
+//!
+//! Differs: Kafka gives up every disk that is full. Equal disks fill together, and then all its nodes
+//! end. So a broker first asks the others for their free space, and goes on serving reads if nobody
+//! could take over.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_data_plane::context::{Broker, Node};
+use ottla_data_plane::inter_broker::InterBroker;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::fs;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::DescribeLogDirsRequest;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::timeout;
+
+/// A disk with less free space counts as full, because the requests under way can fill it.
+const LEAST_FREE_BYTES: u64 = 4 << 20;
+/// How long a disk, the quorum's thread or another broker may take to answer.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// What a broker remembers while one of its log directories is full.
+#[derive(Default)]
+pub(super) struct FullDirectories {
+    since_ms: Option<u64>,
+    /// The directories that had too little free space at the last check.
+    short: BTreeSet<PathBuf>,
+}
+
+impl FullDirectories {
+    /// Takes the full directories offline if other brokers can take over. Called about once a second.
+    pub(super) async fn check(&mut self, broker: &Broker) {
+        let log_dirs = broker.replicas.log_dirs();
+        if !log_dirs.has_full_directory() {
+            *self = FullDirectories::default();
+            return;
+        }
+        let online: Vec<PathBuf> = log_dirs.directories().into_iter().filter(|dir| dir.online).map(|dir| dir.path).collect();
+        let is_last = online.len() == 1;
+        // The others are asked first. Space that is freed on all nodes meanwhile then shows here too.
+        let others = Others::ask(broker.node_id(), &broker.image(), &broker.inter_broker).await;
+        let is_short = |path: &PathBuf| fs::space(path).is_ok_and(|(_, free)| free < LEAST_FREE_BYTES);
+        let short = spawn_blocking(move || online.into_iter().filter(is_short).collect_set());
+        if let Ok(Ok(short)) = timeout(PATIENCE, short).await {
+            // Without producers no append shows that there is space again.
+            self.short.difference(&short).filter_map(|freed| log_dirs.health(freed)).for_each(|health| health.has_space());
+            self.short = short;
+        }
+        let (config, now_ms) = (broker.config(), broker.clock.monotonic_ms());
+        let is_overdue = now_ms - *self.since_ms.get_or_insert(now_ms) > u64::try_from(config.broker_session_timeout_ms).unwrap_or(0);
+        // Without an active controller the image is old, and nobody can take over.
+        let has_controller = broker.controller.leader().borrow().id >= 0;
+        if !has_controller || !others.take_over_from(broker.node_id(), is_overdue) {
+            return;
+        }
+        let ends_node = is_last || self.short.contains(&config.metadata_log_dir);
+        if !(ends_node && others.need_vote_of(broker.node_id(), &voters(broker).await)) {
+            log_dirs.give_up_full_directories();
+        }
+    }
+}
+
+/// Returns whether a node must end because its metadata log has found no space. As the active
+/// controller it could change nothing, and as a broker it would not learn which partitions it leads.
+pub(super) async fn ends_for_metadata(node: &Node, broker: Option<&Broker>) -> bool {
+    let others = match broker {
+        Some(broker) => Others::ask(node.node_id(), &node.image(), &broker.inter_broker).await,
+        None => Others::default(),
+    };
+    (broker.is_none() || others.take_over_from(node.node_id(), true)) && !others.need_vote_of(node.node_id(), &voters(node).await)
+}
+
+/// A voter of the metadata quorum.
+#[derive(Clone, Copy)]
+struct Voter {
+    id: i32,
+    /// It has just fetched the metadata log from this node, which leads.
+    is_fetching: bool,
+}
+
+async fn voters(node: &Node) -> Vec<Voter> {
+    let Ok(Some(quorum)) = timeout(PATIENCE, node.controller.describe_quorum()).await else { return Vec::new() };
+    let since_ms = quorum.now_ms - PATIENCE.as_millis() as i64;
+    let is_fetching = |id| quorum.voter_states.iter().any(|state| state.key.id == id && state.last_fetch_ms >= since_ms);
+    quorum.voters.iter().map(|voter| Voter { id: voter.key.id, is_fetching: is_fetching(voter.key.id) }).collect()
+}
+
+/// The other brokers.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Others {
+    /// Includes the active ones that have not said how much they have.
+    with_space: Vec<i32>,
+    full: Vec<i32>,
+    /// Those that are not active and do not answer. They may have ended on a full disk.
+    absent: Vec<i32>,
+}
+
+impl Others {
+    /// Asks fenced brokers too, because a node with a full metadata disk never learns of their return.
+    async fn ask(own_id: i32, image: &MetadataImage, brokers: &Arc<InterBroker>) -> Others {
+        let mut answers = JoinSet::new();
+        for other in image.cluster.brokers.values().filter(|other| other.id != own_id) {
+            let (id, is_active, brokers) = (other.id, other.is_active(), Arc::clone(brokers));
+            answers.spawn(async move { (id, is_active, is_full(&brokers, id).await) });
+        }
+        let mut others = Others::default();
+        while let Some(Ok((id, is_active, is_full))) = answers.join_next().await {
+            match is_full {
+                Some(true) => others.full.push(id),
+                None if !is_active => others.absent.push(id),
+                _ => others.with_space.push(id),
+            }
+        }
+        others
+    }
+
+    /// Returns whether the broker `id` leaves its partitions to the others. Those that have not
+    /// answered may be full too, so the one with the lowest id waits for a session to see who stays.
+    fn take_over_from(&self, id: i32, is_overdue: bool) -> bool {
+        self.with_space.iter().any(|&other| other < id || is_overdue)
+    }
+
+    /// Returns whether the quorum would lose its majority if `id` and the full brokers ended. An absent
+    /// broker that fetches counts, since it cannot register while this node leads without space.
+    fn need_vote_of(&self, id: i32, voters: &[Voter]) -> bool {
+        let stays =
+            |voter: &&Voter| voter.id != id && !self.full.contains(&voter.id) && (voter.is_fetching || !self.absent.contains(&voter.id));
+        voters.iter().any(|voter| voter.id == id) && 2 * voters.iter().filter(stays).count() <= voters.len()
+    }
+}
+
+/// Returns whether another broker says that none of its log directories has space, if it answers.
+async fn is_full(brokers: &InterBroker, id: i32) -> Option<bool> {
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
+    let response = timeout(PATIENCE, brokers.call_registered(id, &request)).await.ok()??;
+    let mut online = response.results.iter().filter(|dir| dir.error_code == 0).peekable();
+    Some(online.peek().is_some() && online.all(|dir| u64::try_from(dir.usable_bytes).is_ok_and(|free| free < LEAST_FREE_BYTES)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_data_plane::inter_broker::mock::{Mock, PEER};
+    use ottla_wire::protocol::messages::DescribeLogDirsResponse;
+    use ottla_wire::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+
+    fn others(with_space: &[i32], full: &[i32]) -> Others {
+        Others { with_space: with_space.to_vec(), full: full.to_vec(), absent: Vec::new() }
+    }
+
+    fn voters(ids: &[i32]) -> Vec<Voter> {
+        ids.iter().map(|&id| Voter { id, is_fetching: false }).collect()
+    }
+
+    #[tokio::test]
+    async fn another_broker_is_full_only_if_it_says_so_of_every_directory() {
+        // A broker that refuses the request names no directory, and -1 stands for an unknown size.
+        let cases: [(&'static [i64], bool); 4] = [(&[0, 4096], true), (&[0, 1 << 30], false), (&[-1], false), (&[], false)];
+        for (free, is_full) in cases {
+            let mock = Mock::start(move |_: DescribeLogDirsRequest| async move {
+                let results = free.iter().map(|&usable_bytes| DescribeLogDirsResult { usable_bytes, ..Default::default() });
+                DescribeLogDirsResponse { results: results.collect(), ..Default::default() }
+            })
+            .await;
+            let expected = if is_full { others(&[], &[PEER]) } else { others(&[PEER], &[]) };
+            assert_eq!(Others::ask(1, &mock.metadata.image(), &mock.brokers).await, expected, "{free:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_broker_that_answers_counts_although_the_metadata_calls_it_fenced() {
+        let mock = Mock::start(|_: DescribeLogDirsRequest| async { DescribeLogDirsResponse::default() }).await;
+        mock.register(true);
+        let others = Others::ask(1, &mock.metadata.image(), &mock.brokers).await;
+        assert!(!others.need_vote_of(1, &voters(&[1, PEER, PEER + 1])), "{others:?}");
+    }
+
+    #[tokio::test]
+    async fn a_fenced_and_silent_broker_counts_only_while_it_fetches_the_metadata() {
+        let mock = Mock::start(|_: DescribeLogDirsRequest| std::future::pending::<DescribeLogDirsResponse>()).await;
+        mock.register(true);
+        let others = Others::ask(1, &mock.metadata.image(), &mock.brokers).await;
+        let is_needed = |is_fetching| others.need_vote_of(1, &[1, PEER, PEER + 1].map(|id| Voter { id, is_fetching }));
+        assert_eq!([false, true].map(is_needed), [true, false]);
+    }
+
+    #[test]
+    fn a_full_disk_is_left_only_to_brokers_that_may_have_space() {
+        assert!(!others(&[], &[1, 2]).take_over_from(3, true));
+        assert!(others(&[1], &[2]).take_over_from(3, false));
+        assert_eq!([false, true].map(|is_overdue| others(&[2, 3], &[]).take_over_from(1, is_overdue)), [false, true]);
+    }
+
+    #[test]
+    fn full_voters_stay_if_the_quorum_needs_them() {
+        assert!(!others(&[1, 2], &[]).need_vote_of(3, &voters(&[1, 2, 3])));
+        assert!(others(&[1], &[2]).need_vote_of(3, &voters(&[1, 2, 3])));
+        assert!(others(&[2], &[]).need_vote_of(1, &voters(&[1])));
+        assert!(!others(&[1], &[2]).need_vote_of(3, &voters(&[7])));
+    }
+}

@@ -1,0 +1,218 @@
+//! The regular work of a broker: retention, checkpoints, flushes and compaction. Source:
+//! `LogManager.startup`.
+//!
+//! Invariant: different kinds of work may run at the same time, but each kind runs only once at a
+//! time, unless a disk was given up meanwhile. All of it runs on the pool for work that may block.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_control_plane::config::{BrokerConfig, ScrubConfig};
+use ottla_data_plane::context::Broker;
+use ottla_data_plane::share::dead_letters;
+use ottla_log::storage::cleaner::CleanerConfig;
+use ottla_server_common::tasks::{boxed, is_stopping, spawn_blocking};
+use tokio::task::JoinSet;
+use tracing::error;
+
+use super::hung_disks::GivenUp;
+use super::{directories, repairs, replica_moves, replication, scrubs};
+use crate::{backup, balancing};
+
+/// How often deleted files are removed and failed directories are detected.
+const SWEEP_INTERVAL_MS: i64 = 1000;
+/// Reads trust the batches of an active segment for at least this long, and at most twice as long.
+const FRESH_MS: i64 = 5 * 60_000;
+
+/// Starts the regular work. It ends when the broker stops, after the work that is then running.
+pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &GivenUp) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(boxed(until_stopping(broker, directories::report_failures(Arc::clone(broker)))));
+    tasks.spawn(boxed(until_stopping(broker, directories::report_assignments(Arc::clone(broker)))));
+    tasks.spawn(boxed(directories::follow_cordoned(Arc::clone(broker))));
+    tasks.spawn(boxed(flush_rolled_segments(Arc::clone(broker), given_up.clone())));
+    tasks.spawn(boxed(until_stopping(broker, backup::rounds::run(Arc::clone(broker)))));
+    tasks.spawn(boxed(until_stopping(broker, balancing::reporter::run(Arc::clone(broker)))));
+    tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
+    tasks.spawn(boxed(repairs::run(Arc::clone(broker))));
+    tasks.spawn(boxed(until_stopping(broker, dead_letters::writer::run(Arc::clone(broker)))));
+    if let Some(tiering) = &broker.tiering {
+        tasks.spawn(boxed(until_stopping(broker, Arc::clone(tiering).run())));
+    }
+    let initial_delay = Duration::from_millis(u64::try_from(config.log_initial_task_delay_ms).unwrap_or(0));
+    for dir in 0..broker.replicas.log_dirs().directories().len() {
+        tasks.spawn(boxed(scrubs::run(Arc::clone(broker), dir, ScrubConfig::of(config.originals()).unwrap_or_default(), initial_delay)));
+    }
+    tasks.spawn(boxed(replication::change_isrs(Arc::clone(broker))));
+    let producer_ids = Arc::clone(&broker.producer_ids).keep_filled(broker.controller.clone());
+    tasks.spawn(boxed(until_stopping(broker, producer_ids)));
+    if config.can_tier() {
+        tasks.spawn(boxed(until_stopping(broker, complete_histories(Arc::clone(broker)))));
+    }
+    let mut every = |first_ms: i64, interval_ms: i64, work: fn(&Broker)| {
+        // Kafka uses an interval of centuries to say never.
+        if let Some(interval) = u64::try_from(interval_ms).ok().filter(|&ms| ms > 0 && ms < u64::from(u32::MAX) * 1000) {
+            let first = Duration::from_millis(u64::try_from(first_ms).unwrap_or(0));
+            tasks.spawn(boxed(repeat(first, Duration::from_millis(interval), Arc::clone(broker), given_up.clone(), work)));
+        }
+    };
+    every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
+        broker.append_queue.release_decoders();
+        return_freed_memory();
+        broker.replicas.log_dirs().fail_vanished();
+        broker.replicas.log_dirs().remove_deleted();
+    });
+    let initial = config.log_initial_task_delay_ms;
+    // None of this waits for a disk that hangs.
+    every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
+        broker.replicas.take_failed_logs_offline();
+        broker.replicas.catch_up();
+        broker.replicas.open_missing_logs();
+        broker.replicas.wake_after_retention();
+    });
+    if config.can_tier() {
+        every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| broker.replicas.roll_for_uploads());
+        every(0, SWEEP_INTERVAL_MS, |broker| broker.replicas.keep_room_for_uploads());
+        every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, repairs::backfill::run);
+    }
+    every(initial, config.log_retention_check_interval_ms, |broker| {
+        broker.replicas.log_dirs().delete_old_segments();
+    });
+    every(initial, config.log_flush_scheduler_interval_ms, |broker| broker.replicas.log_dirs().flush_dirty_logs());
+    let checkpoint_ms = config.log_flush_offset_checkpoint_interval_ms.min(config.log_flush_start_offset_checkpoint_interval_ms);
+    every(initial, i64::from(checkpoint_ms), |broker| broker.replicas.log_dirs().checkpoint_offsets());
+    let high_watermark_ms = config.replica_high_watermark_checkpoint_interval_ms;
+    every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().checkpoint_high_watermarks());
+    every(high_watermark_ms, high_watermark_ms, |broker| broker.replicas.log_dirs().remove_idle_padding());
+    every(FRESH_MS, FRESH_MS, |broker| {
+        broker.replicas.log_dirs().logs().iter().for_each(|log| log.age());
+        ottla_log::internal::damage::age();
+    });
+    let producer_check_ms = i64::from(config.producer_id_expiration_check_interval_ms);
+    every(producer_check_ms, producer_check_ms, |broker| {
+        let log_dirs = broker.replicas.log_dirs();
+        log_dirs.set_producer_id_expiration_ms(i64::from(broker.config().producer_id_expiration_ms));
+        log_dirs.remove_expired_producers();
+    });
+    broker.replicas.log_dirs().configure_cleaner(cleaner_config(config));
+    if config.log_cleaner_enable {
+        tasks.spawn(boxed(cleaners(Arc::clone(broker), given_up.clone())));
+    }
+    tasks
+}
+
+/// Ends `work` when the broker stops. Without a quorum it would wait for the controller for as long as
+/// a request may take.
+fn until_stopping<F: Future<Output = ()>>(broker: &Broker, work: F) -> impl Future<Output = ()> + use<F> {
+    let mut shutdown = broker.shutdown_signal();
+    async move {
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(is_stopping) => {}
+            () = work => {}
+        }
+    }
+}
+
+/// Runs `work` on the pool. Stops waiting for it when a disk is given up, because it may never return
+/// from there, and the other disks need their next turn. Returns whether it has ended.
+async fn run_blocking(given_up: &mut GivenUp, what: &str, work: impl FnOnce() + Send + 'static) -> bool {
+    given_up.mark_unchanged();
+    tokio::select! {
+        biased;
+        ended = spawn_blocking(work) => {
+            if let Err(failure) = ended {
+                error!("{what} failed: {failure}");
+            }
+            true
+        }
+        Ok(()) = given_up.changed() => false,
+    }
+}
+
+/// Syncs each segment as soon as it is rolled, so that a power cut can take little more than the
+/// active one.
+async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: GivenUp) {
+    let mut shutdown = broker.shutdown_signal();
+    loop {
+        let rolled = tokio::select! {
+            biased;
+            _ = shutdown.wait_for(is_stopping) => return,
+            rolled = std::future::poll_fn(|context| broker.replicas.log_dirs().poll_rolled(context)) => rolled,
+        };
+        broker.replicas.wake_tier(&rolled);
+        let broker = Arc::clone(&broker);
+        let flush = move || rolled.iter().for_each(|topic_partition| broker.replicas.log_dirs().flush_rolled(topic_partition));
+        while !run_blocking(&mut given_up, "syncing rolled segments", flush.clone()).await {}
+    }
+}
+
+async fn complete_histories(broker: Arc<Broker>) {
+    loop {
+        broker.replicas.complete_histories().await;
+        tokio::time::sleep(Duration::from_millis(SWEEP_INTERVAL_MS.unsigned_abs())).await;
+    }
+}
+
+/// Makes the allocator return freed memory to the system. mimalloc does this only when a large
+/// piece is freed some time later. So an idle broker would otherwise keep the hundreds of megabytes
+/// that one response about all topics needed.
+fn return_freed_memory() {
+    /// A piece of this size is too large for the memory that a thread keeps for itself. The
+    /// function writes nothing to it, so it takes no physical memory.
+    const LARGE_BYTES: usize = 32 << 20;
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(LARGE_BYTES)));
+}
+
+fn cleaner_config(config: &BrokerConfig) -> CleanerConfig {
+    let number = |key| config.value(key).as_f64();
+    let defaults = CleanerConfig::default();
+    CleanerConfig {
+        enable: config.log_cleaner_enable,
+        threads: usize::try_from(config.log_cleaner_threads).unwrap_or(0),
+        dedupe_buffer_size_bytes: u64::try_from(config.log_cleaner_dedupe_buffer_size).unwrap_or(0),
+        dedupe_buffer_load_factor: number("log.cleaner.io.buffer.load.factor").unwrap_or(defaults.dedupe_buffer_load_factor),
+        io_buffer_size_bytes: usize::try_from(config.long("log.cleaner.io.buffer.size")).unwrap_or(0),
+        io_max_bytes_per_second: number("log.cleaner.io.max.bytes.per.second").unwrap_or(defaults.io_max_bytes_per_second),
+    }
+}
+
+/// Runs as many compactions at the same time as `log.cleaner.threads` currently allows. Each looks
+/// for the next log when it has finished. They start at once, because `log.initial.task.delay.ms`
+/// is only for retention, flushes, checkpoints and deletions. Source: `LogCleaner`.
+async fn cleaners(broker: Arc<Broker>, mut given_up: GivenUp) {
+    let mut shutdown = broker.shutdown_signal();
+    let mut running = JoinSet::new();
+    let mut pause = Duration::ZERO;
+    while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {
+        let config = broker.config();
+        broker.replicas.log_dirs().configure_cleaner(cleaner_config(&config));
+        if given_up.has_changed().unwrap_or(false) {
+            // Some may never return from that disk.
+            given_up.mark_unchanged();
+            running.detach_all();
+        }
+        while running.try_join_next().is_some() {}
+        while running.len() < usize::try_from(config.log_cleaner_threads).unwrap_or(0) {
+            let broker = Arc::clone(&broker);
+            running.spawn_blocking(move || while broker.replicas.log_dirs().clean() {});
+        }
+        pause = Duration::from_millis(u64::try_from(config.log_cleaner_backoff_ms).unwrap_or(0).max(1));
+    }
+    broker.replicas.log_dirs().stop_cleaning();
+    while let Some(ended) = running.join_next().await {
+        if let Err(failure) = ended {
+            error!("a compaction failed: {failure}");
+        }
+    }
+}
+
+async fn repeat(first: Duration, interval: Duration, broker: Arc<Broker>, mut given_up: GivenUp, work: fn(&Broker)) {
+    let mut shutdown = broker.shutdown_signal();
+    let mut pause = first;
+    while tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_err() {
+        let broker = Arc::clone(&broker);
+        run_blocking(&mut given_up, "periodic work on the logs", move || work(&broker)).await;
+        pause = interval;
+    }
+}

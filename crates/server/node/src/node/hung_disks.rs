@@ -1,0 +1,163 @@
+//! Watches the node's disks from a thread of its own, which no disk can block.
+//!
+//! `storage::hangs` decides when a directory is stalled or given up, and `Workers` keeps the tasks
+//! running meanwhile. This file gives both their time, and lets the node's stop leave behind what hangs.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use ottla_data_plane::net::follower_connections::FollowerConnections;
+use ottla_log::internal::{HangLimits, HangWatch, Sight, Workers};
+use ottla_log::storage::dir_health::DirHealth;
+use ottla_log::storage::log_dirs::LogDirs;
+use tokio::sync::watch;
+
+const IDLE_INTERVAL_MS: u64 = 500;
+/// The interval while a file call is under way.
+const BUSY_INTERVAL_MS: u64 = 100;
+/// An alarm ends after this long without a reason.
+const CALM_MS: u64 = 2000;
+/// An alarm begins once this many looks in a row have found every worker in a sync.
+const SYNCING_LOOKS: u32 = 3;
+/// A sync or a removal may take this many times the limit, because it can move gigabytes.
+const BULK_FACTOR: u64 = 4;
+/// The limit for other calls while the node stops. Supervisors commonly wait for 30 seconds.
+const STOPPING_LIMIT_MS: u64 = 10_000;
+/// How long a step of the stop may take once a directory that it may wait for was given up.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// The watch over a node's directories. It ends when this is dropped.
+pub(super) struct HungDisks {
+    log_dirs: Arc<LogDirs>,
+    is_stopping: Arc<AtomicBool>,
+    given_up: GivenUp,
+    _running: mpsc::Sender<()>,
+}
+
+/// Changes whenever a directory is given up.
+pub(super) type GivenUp = watch::Receiver<()>;
+
+impl HungDisks {
+    /// `limit_ms` is `log.dir.hang.timeout.ms`.
+    pub(super) fn watch(log_dirs: &Arc<LogDirs>, followers: Arc<FollowerConnections>, limit_ms: u64) -> std::io::Result<HungDisks> {
+        let ((running, ended), (giving_up, given_up)) = (mpsc::channel(), watch::channel(()));
+        let is_stopping = Arc::<AtomicBool>::default();
+        let watcher = Watcher {
+            watch: HangWatch::new(log_dirs.healths()),
+            workers: Workers::current(),
+            followers,
+            limit_ms,
+            is_stopping: Arc::clone(&is_stopping),
+            giving_up,
+        };
+        std::thread::Builder::new().name("disk-watch".to_owned()).spawn(move || watcher.run(&ended))?;
+        Ok(HungDisks { log_dirs: Arc::clone(log_dirs), is_stopping, given_up, _running: running })
+    }
+
+    pub(super) fn given_up(&self) -> GivenUp {
+        self.given_up.clone()
+    }
+
+    /// Gives up sooner from now on.
+    pub(super) fn begin_shutdown(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    /// Waits for `work`, but only briefly if `dir`, or without one any directory, was given up.
+    pub(super) async fn unless_hung<T>(&self, dir: Option<&Path>, work: impl Future<Output = T>) -> Option<T> {
+        let healths = self.log_dirs.healths().into_iter().filter(|(path, _)| dir.is_none_or(|dir| dir == path));
+        let healths: Vec<Arc<DirHealth>> = healths.map(|(_, health)| health).collect();
+        let mut given_up = self.given_up();
+        let hung = async {
+            // The sender lives as long as `self`.
+            let _ = given_up.wait_for(|()| healths.iter().any(|health| health.is_given_up())).await;
+            tokio::time::sleep(GRACE).await;
+        };
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = hung => None,
+        }
+    }
+}
+
+struct Watcher {
+    watch: HangWatch,
+    /// `None` if the node runs on another program's runtime.
+    workers: Option<&'static Workers>,
+    followers: Arc<FollowerConnections>,
+    limit_ms: u64,
+    is_stopping: Arc<AtomicBool>,
+    giving_up: watch::Sender<()>,
+}
+
+impl Watcher {
+    fn run(mut self, ended: &mpsc::Receiver<()>) {
+        let (mut interval_ms, mut alarm) = (IDLE_INTERVAL_MS, Alarm::default());
+        // Only the planned interval counts. What a wait takes longer is a pause of the process.
+        while ended.recv_timeout(Duration::from_millis(interval_ms)) == Err(mpsc::RecvTimeoutError::Timeout) {
+            let call_ms = if self.is_stopping.load(Ordering::Relaxed) { self.limit_ms.min(STOPPING_LIMIT_MS) } else { self.limit_ms };
+            let sight = self.watch.look(interval_ms, HangLimits { call_ms, bulk_call_ms: self.limit_ms.saturating_mul(BULK_FACTOR) });
+            let was_alarmed = alarm.is_on();
+            alarm.note(sight, interval_ms, self.workers.map_or(usize::MAX, Workers::count));
+            match (self.workers, was_alarmed, alarm.is_on()) {
+                (Some(workers), false, true) => workers.alarm(),
+                (Some(workers), true, false) => workers.calm(),
+                _ => {}
+            }
+            if sight.has_new_stall {
+                self.followers.close_all();
+            }
+            if sight.has_given_up {
+                self.giving_up.send_replace(());
+            }
+            interval_ms = if sight.has_call { BUSY_INTERVAL_MS } else { IDLE_INTERVAL_MS };
+        }
+    }
+}
+
+/// Decides when the workers need help.
+///
+/// One call that hangs is a reason. So are many short syncs, as when hundreds of segments roll: no call
+/// is overdue then, but heartbeats and fetches wait behind all of them.
+#[derive(Default)]
+struct Alarm {
+    left_ms: u64,
+    syncing_looks: u32,
+}
+
+impl Alarm {
+    fn is_on(&self) -> bool {
+        self.left_ms > 0
+    }
+
+    fn note(&mut self, sight: Sight, passed_ms: u64, workers: usize) {
+        let are_all_syncing = sight.steps_in_bulk_calls >= workers;
+        self.syncing_looks = if are_all_syncing { self.syncing_looks.saturating_add(1) } else { 0 };
+        let begins = sight.is_held_up || self.syncing_looks >= SYNCING_LOOKS;
+        let goes_on = self.is_on() && (sight.has_overdue_call || are_all_syncing);
+        self.left_ms = if begins || goes_on { CALM_MS } else { self.left_ms.saturating_sub(passed_ms) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns whether the alarm of two workers is on after each look, given the steps that are in a sync.
+    fn alarms<const N: usize>(syncing: [usize; N]) -> [bool; N] {
+        let mut alarm = Alarm::default();
+        syncing.map(|steps_in_bulk_calls| {
+            alarm.note(Sight { steps_in_bulk_calls, ..Sight::default() }, CALM_MS / 2, 2);
+            alarm.is_on()
+        })
+    }
+
+    #[test]
+    fn short_syncs_raise_the_alarm_while_they_keep_every_worker() {
+        assert_eq!(alarms([2, 2, 2, 0, 2, 1, 1]), [false, false, true, true, true, true, false]);
+        assert_eq!(alarms([2, 2, 1, 2, 2, 0, 1, 1, 1]), [false; 9]);
+    }
+}

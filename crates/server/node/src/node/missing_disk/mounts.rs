@@ -1,0 +1,207 @@
+//! What should be mounted on this machine, and what is. Sources: fstab(5), proc_pid_mountinfo(5).
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Component, Path, PathBuf};
+
+pub(super) const FSTAB: &str = "/etc/fstab";
+
+/// The most symbolic links in one path, as in Linux.
+const MAX_LINKS: usize = 40;
+
+/// The types of file system whose id comes from their UUID. That of others, such as XFS, comes from
+/// a device number or from chance, and can change at a reboot.
+const WITH_LASTING_ID: [&str; 5] = ["ext2", "ext3", "ext4", "btrfs", "zfs"];
+
+struct Mount {
+    point: PathBuf,
+    /// The directory of the file system that appears at `point`. It is `/` except for bind mounts.
+    root: PathBuf,
+    kind: String,
+}
+
+pub(super) struct Mounts {
+    /// The mount points of [`FSTAB`], as they are written there.
+    wanted: Vec<PathBuf>,
+    /// In the order of mounting. It is empty if the system does not tell.
+    present: Vec<Mount>,
+}
+
+/// Where a directory lies, in terms that neither a reboot nor a service manager's sandbox changes.
+/// The default stands for an unknown place.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Place {
+    /// The type of the file system, and its id if that lasts.
+    pub(super) file_system: String,
+    /// The path from the root of that file system.
+    pub(super) inside: String,
+}
+
+impl Mounts {
+    pub(super) fn read() -> Mounts {
+        let read = |path: &str| std::fs::read(path).unwrap_or_default();
+        Mounts::parse(&read(FSTAB), &read("/proc/self/mountinfo"))
+    }
+
+    pub(super) fn parse(fstab: &[u8], mountinfo: &[u8]) -> Mounts {
+        let wanted = lines(fstab).filter_map(|fields| match fields[..] {
+            [source, ..] if source.starts_with(b"#") => None,
+            [_, _, b"swap" | b"ignore", ..] => None,
+            // `noauto` and `nofail` count too: with them the machine boots without the disk.
+            [_, point, ..] => Some(unescape(point)).filter(|point| point.is_absolute()),
+            _ => None,
+        });
+        let present = lines(mountinfo).filter_map(|fields| {
+            let kind = fields.iter().skip_while(|field| **field != b"-").nth(1)?;
+            Some(Mount {
+                root: unescape(fields.get(3)?),
+                point: unescape(fields.get(4)?),
+                kind: String::from_utf8_lossy(kind).into_owned(),
+            })
+        });
+        Mounts { wanted: wanted.collect(), present: present.collect() }
+    }
+
+    /// Returns a mount point of [`FSTAB`] that is not mounted, and that `path` is or leads through.
+    pub(super) fn missing_above(&self, path: &Path) -> Option<&Path> {
+        if self.present.is_empty() {
+            return None;
+        }
+        let is_mounted = |point: &Path| point.parent().is_none() || self.present.iter().any(|mount| mount.point == point);
+        // To look at a mount of another program could hang, if it is that of a dead server.
+        let mut absent = self.wanted.iter().filter(|point| !is_mounted(point)).peekable();
+        absent.peek()?;
+        let path = resolve(path);
+        let holder = self.holder(&path).map_or(Path::new("/"), |mount| &mount.point);
+        // A disk that is mounted further down has the data, whatever is missing above it.
+        let is_missing = |point: &Path| path.starts_with(point) && !is_mounted(point) && point.starts_with(holder);
+        absent.find(|point| is_missing(&resolve(point))).map(PathBuf::as_path)
+    }
+
+    /// Returns where `dir` lies, or would lie if it were created.
+    pub(super) fn place(&self, dir: &Path) -> Option<Place> {
+        let dir = resolve(dir);
+        let mount = self.holder(&dir)?;
+        let mut file_system = mount.kind.clone();
+        if WITH_LASTING_ID.contains(&mount.kind.as_str()) {
+            // Below the mount point, btrfs has another id for each subvolume.
+            file_system = format!("{file_system} {:x}", rustix::fs::statvfs(&mount.point).ok()?.f_fsid);
+        }
+        let inside: PathBuf = mount.root.components().chain(dir.strip_prefix(&mount.point).ok()?.components()).collect();
+        Some(Place { file_system, inside: inside.to_string_lossy().escape_debug().to_string() })
+    }
+
+    /// Returns the mount that holds a resolved path: the deepest, and of those the last.
+    fn holder(&self, path: &Path) -> Option<&Mount> {
+        self.present.iter().filter(|mount| path.starts_with(&mount.point)).max_by_key(|mount| mount.point.components().count())
+    }
+}
+
+fn lines(table: &[u8]) -> impl Iterator<Item = Vec<&[u8]>> {
+    table.split(|&byte| byte == b'\n').map(|line| line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty()).collect())
+}
+
+/// Decodes the octal escapes of both tables, such as `\040` for a space.
+fn unescape(mut field: &[u8]) -> PathBuf {
+    let mut bytes = Vec::new();
+    loop {
+        field = match field {
+            [b'\\', high @ b'0'..=b'3', middle @ b'0'..=b'7', low @ b'0'..=b'7', rest @ ..] => {
+                bytes.push(((high - b'0') << 6) | ((middle - b'0') << 3) | (low - b'0'));
+                rest
+            }
+            [byte, rest @ ..] => {
+                bytes.push(*byte);
+                rest
+            }
+            [] => return OsString::from_vec(bytes).into(),
+        };
+    }
+}
+
+/// Returns the absolute path without symbolic links. Unlike `canonicalize` it takes a path that does
+/// not exist, and follows a link that leads nowhere, as one to a missing disk does.
+pub(super) fn resolve(path: &Path) -> PathBuf {
+    fn follow(resolved: &mut PathBuf, path: &Path, links: &mut usize) {
+        for component in path.components() {
+            if component == Component::ParentDir {
+                resolved.pop();
+            } else if component != Component::CurDir {
+                resolved.push(component);
+                if let Some(target) = std::fs::read_link(&resolved).ok().filter(|_| *links < MAX_LINKS) {
+                    *links += 1;
+                    resolved.pop();
+                    follow(resolved, &target, links);
+                }
+            }
+        }
+    }
+    let mut resolved = PathBuf::new();
+    follow(&mut resolved, &std::path::absolute(path).unwrap_or_else(|_| path.to_owned()), &mut 0);
+    resolved
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    /// Returns the mounts of a machine with this fstab. Each of `mounted` is a root, a mount point
+    /// and a type.
+    pub(in crate::node) fn machine(fstab: &str, mounted: &[(&str, &str, &str)]) -> Mounts {
+        let line = |(root, point, kind): &(&str, &str, &str)| format!("36 35 98:0 {root} {point} rw shared:1 - {kind} /dev/x rw\n");
+        let mountinfo: Vec<String> = [("/", "/", "xfs")].iter().chain(mounted).map(line).collect();
+        Mounts::parse(fstab.as_bytes(), mountinfo.concat().as_bytes())
+    }
+
+    #[test]
+    fn fstab_is_read_as_people_write_it() {
+        for (line, dir, is_missing) in [
+            ("UUID=1 /disks/a ext4 defaults 0 2", "/disks/a", true),
+            ("UUID=1 /disks/a ext4 defaults 0 2", "/disks/a/kafka/data/", true),
+            ("UUID=1 /disks/a ext4 defaults 0 2", "/disks/b/../a/./data", true),
+            ("UUID=1 /disks/a ext4 defaults 0 2", "/disks/ab", false),
+            ("UUID=1 /disks/a ext4 defaults 0 2", "/disks", false),
+            (" \tLABEL=x\t//disks//a/\txfs\tnoauto,nofail # data\r", "/disks/a", true),
+            ("/dev/sdb /disks/a", "/disks/a", true),
+            (r"/dev/sdb /disks/my\040disk\134 ext4", r"/disks/my disk\/data", true),
+            ("/srv/kafka /disks/a none bind", "/disks/a", true),
+            ("server:/export /disks/a nfs _netdev", "/disks/a", true),
+            ("#UUID=1 /disks/a ext4", "/disks/a", false),
+            ("  # /disks/a is the old disk", "/disks/a", false),
+            ("/dev/sdb /disks/a swap sw", "/disks/a", false),
+            ("/swapfile none swap sw", "none", false),
+            ("/dev/sda / ext4", "/disks/a", false),
+            ("/disks/a", "/disks/a", false),
+        ] {
+            let mounts = machine(&format!("# a comment\n\nproc /proc proc\n{line}"), &[]);
+            assert_eq!(mounts.missing_above(Path::new(dir)).is_some(), is_missing, "{dir} with {line}");
+        }
+    }
+
+    #[test]
+    fn only_the_mount_that_would_hold_the_data_counts() {
+        let fstab = "a /disks ext4\nb /disks/my\\040disk/ ext4";
+        let missing = |point| machine(fstab, &[("/", point, "xfs")]).missing_above(Path::new("/disks/my disk/data")).map(Path::to_owned);
+        assert_eq!(missing("/disks"), Some("/disks/my disk".into()));
+        assert_eq!(missing(r"/disks/my\040disk"), None);
+        assert_eq!(Mounts::parse(fstab.as_bytes(), b"").missing_above(Path::new("/disks")), None, "the system does not tell");
+    }
+
+    #[test]
+    fn links_are_followed_on_both_sides() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let root = resolve(temporary.path());
+        for (link, target) in [("data", "disk/kafka"), ("alias", "disk"), ("circle", "circle")] {
+            symlink(target, root.join(link)).expect("linked");
+        }
+        let disk = root.join("disk").display().to_string();
+        for (point, dir) in [("disk", "data"), ("alias", "disk/kafka"), ("alias", "data/1")] {
+            let fstab = format!("/dev/sdb {} ext4", root.join(point).display());
+            assert!(machine(&fstab, &[]).missing_above(&root.join(dir)).is_some(), "{point} {dir}");
+            assert_eq!(machine(&fstab, &[("/", &disk, "xfs")]).missing_above(&root.join(dir)), None, "{point} {dir}");
+            assert_eq!(machine(&fstab, &[]).missing_above(&root.join("circle")), None);
+        }
+    }
+}

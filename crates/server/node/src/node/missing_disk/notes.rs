@@ -1,0 +1,163 @@
+//! What a node notes about its directories outside them, in its user's folder for state.
+//!
+//! A note says on which file system a directory lies. That cannot tell a wipe from a directory that
+//! was moved away or covered on the same file system. So where the note lies on that file system too,
+//! it has a hard link to the directory's `meta.properties` beside it: the link is the file's last name
+//! only if the data was deleted.
+
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::fs;
+use ottla_log::storage::meta_properties::META_PROPERTIES;
+use ottla_wire::common::inert::shell_word;
+
+use super::mounts::{Mounts, Place, resolve};
+
+/// The extension of the hard link.
+const LINK: &str = "link";
+
+/// The folder with the notes of all of a user's directories.
+pub(super) struct Notes(PathBuf);
+
+pub(super) struct Note {
+    pub(super) cluster_id: String,
+    place: Place,
+    link: PathBuf,
+}
+
+impl Notes {
+    /// Returns the folder for a node with these directories, if there is a fit one.
+    pub(super) fn of_user(dirs: &[PathBuf]) -> Option<Notes> {
+        Notes::choose(dirs, |name| std::env::var_os(name).map(PathBuf::from))
+    }
+
+    fn choose(dirs: &[PathBuf], variable: impl Fn(&str) -> Option<PathBuf>) -> Option<Notes> {
+        let variable = |name: &str| variable(name).filter(|dir| dir.is_absolute());
+        let folders = [
+            variable("XDG_STATE_HOME").map(|dir| dir.join("ottla/disks")),
+            // A program that was given another place for its data leaves the real home alone.
+            variable("XDG_DATA_HOME").map(|dir| dir.join("ottla-disks")),
+            variable("HOME").filter(|home| home.is_dir()).map(|home| home.join(".local/state/ottla/disks")),
+        ];
+        let dirs: Vec<PathBuf> = dirs.iter().map(|dir| resolve(dir)).collect();
+        let temporary = [Some("/tmp".into()), variable("TMPDIR")].map(|dir| dir.as_deref().map(resolve));
+        let is_temporary = |path: &PathBuf| temporary.iter().flatten().any(|dir| path.starts_with(dir));
+        // Kafka refuses a log directory with a foreign folder in it, and each test that runs a node
+        // would leave a note in its user's home.
+        let is_fit =
+            |folder: &PathBuf| !dirs.iter().any(|dir| folder.starts_with(dir)) && (is_temporary(folder) || !dirs.iter().all(is_temporary));
+        folders.into_iter().flatten().map(|folder| resolve(&folder)).find(is_fit).map(Notes)
+    }
+
+    /// Returns the file of a directory's note, and the note's first line. Links in the path stay,
+    /// because one may lie on the missing disk.
+    fn file(&self, dir: &Path) -> (PathBuf, String) {
+        let dir: PathBuf = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).components().collect();
+        (self.0.join(format!("{:08x}", crc32c::crc32c(dir.as_os_str().as_bytes()))), dir.to_string_lossy().escape_debug().to_string())
+    }
+
+    pub(super) fn read(&self, dir: &Path) -> Option<Note> {
+        let (file, name) = self.file(dir);
+        let text = std::fs::read_to_string(&file).ok()?;
+        let [noted, cluster_id, file_system, inside] = text.lines().collect::<Vec<_>>()[..] else { return None };
+        let place = Place { file_system: file_system.to_owned(), inside: inside.to_owned() };
+        (noted == name).then(|| Note { cluster_id: cluster_id.to_owned(), place, link: file.with_extension(LINK) })
+    }
+
+    /// Notes a formatted directory. It writes only what has changed.
+    pub(super) fn write(&self, dir: &Path, cluster_id: &str, mounts: &Mounts) -> Result<(), StorageError> {
+        let (file, name) = self.file(dir);
+        let (link, meta) = (file.with_extension(LINK), dir.join(META_PROPERTIES));
+        let Place { file_system, inside } = mounts.place(dir).unwrap_or_default();
+        let text = format!("{name}\n{cluster_id}\n{file_system}\n{inside}\n");
+        let mut has_changed = !std::fs::read(&file).is_ok_and(|found| found == text.as_bytes());
+        if !is_same_file(&link, &meta) {
+            fs::create_dir_all(&self.0)?;
+            fs::remove_file(&link)?;
+            self.remove_outdated(&meta);
+            // It fails between two mounts, and on file systems that have no links.
+            has_changed |= std::fs::hard_link(&meta, &link).is_ok();
+        }
+        if has_changed { fs::write_atomically(&file, text.as_bytes()) } else { Ok(()) }
+    }
+
+    /// Removes the notes of deleted directories, and those of `meta`'s under an earlier path.
+    fn remove_outdated(&self, meta: &Path) {
+        let links = fs::list(&self.0).unwrap_or_default().into_iter().filter(|path| path.extension().is_some_and(|end| end == LINK));
+        for link in links.filter(|link| is_last_name(link) == Some(true) || is_same_file(link, meta)) {
+            let _ = std::fs::remove_file(link.with_extension("")).and_then(|()| std::fs::remove_file(&link));
+        }
+    }
+}
+
+impl Note {
+    /// Returns what shows that the noted data was not deleted from `dir`, but is somewhere else.
+    pub(super) fn evidence(&self, dir: &Path, mounts: &Mounts) -> Option<String> {
+        if let Some(is_deleted) = is_last_name(&self.link) {
+            let link = shell_word(&self.link.to_string_lossy());
+            let found = format!("its data was moved or hidden, not deleted (look with: find / -samefile {link})");
+            return (!is_deleted).then_some(found);
+        }
+        let (then, now) = (&self.place, mounts.place(dir)?);
+        (*then != Place::default() && *then != now).then(|| {
+            let (was, is) = (&then.file_system, &now.file_system);
+            format!("its data lay on another file system ({} on {was}, and now {} on {is})", then.inside, now.inside)
+        })
+    }
+}
+
+/// Returns `None` if there is no such link.
+fn is_last_name(link: &Path) -> Option<bool> {
+    link.metadata().ok().map(|file| file.nlink() == 1)
+}
+
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+    identity(one).is_some_and(|one| Some(one) == identity(other))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::mounts::tests::machine;
+    use super::*;
+
+    #[test]
+    fn another_file_system_is_evidence_and_the_same_one_is_not() {
+        let folder = tempfile::tempdir().expect("a directory");
+        // The directory does not exist, so it gets no link, like one on another disk.
+        let (notes, dir) = (Notes(folder.path().join("notes")), Path::new("/disks/a/data"));
+        let (disk, bound) = (("/", "/disks/a", "xfs"), ("/srv/kafka", "/disks/a", "xfs"));
+        for (then, now, is_missing) in [
+            (&[disk][..], &[disk][..], false),
+            (&[disk], &[], true),
+            (&[], &[disk], true),
+            (&[bound], &[], true),
+            (&[disk], &[disk, ("/", "/disks/a", "tmpfs")], true),
+            // The sandbox of systemd mounts a directory onto itself.
+            (&[disk], &[disk, ("/data", "/disks/a/data", "xfs")], false),
+            (&[disk], &[("/disks/a/data", "/disks/a/data", "xfs")], true),
+        ] {
+            notes.write(dir, "id", &machine("", then)).expect("noted");
+            let evidence = notes.read(Path::new("/disks//a/data/")).expect("a note").evidence(dir, &machine("", now));
+            assert_eq!(evidence.is_some(), is_missing, "{then:?}, then {now:?}: {evidence:?}");
+        }
+    }
+
+    #[test]
+    fn notes_lie_neither_in_the_data_nor_in_a_lasting_home_for_temporary_data() {
+        let chosen = |dir: &str, variables: &[(&str, &str)]| {
+            let variable = |name: &str| variables.iter().find(|(it, _)| *it == name).map(|(_, value)| PathBuf::from(value));
+            Notes::choose(&[dir.into()], variable).map(|notes| notes.0)
+        };
+        assert_eq!(chosen("/disks/a", &[("HOME", "/usr")]), Some("/usr/.local/state/ottla/disks".into()));
+        assert_eq!(chosen("/disks/a", &[("HOME", "/usr"), ("XDG_DATA_HOME", "/d")]), Some("/d/ottla-disks".into()));
+        assert_eq!(chosen("/disks/a", &[("XDG_STATE_HOME", "/s"), ("XDG_DATA_HOME", "/d")]), Some("/s/ottla/disks".into()));
+        for (dir, home) in [("/usr", "/usr"), ("/tmp/a", "/usr"), ("/scratch/a", "/usr"), ("/disks/a", "/no/such/home"), ("/disks/a", ".")]
+        {
+            assert_eq!(chosen(dir, &[("HOME", home), ("TMPDIR", "/scratch")]), None, "{dir} with the home {home}");
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! The life of a node. [`serve`] is its command line, and [`server`] starts and stops it.
+//! [`temporary`] runs one inside a test. The other files contain its regular work and its log.
+
+mod broker_role;
+#[doc(hidden)]
+pub mod container;
+mod directories;
+pub(crate) mod founding;
+mod full_disks;
+mod housekeeping;
+mod hung_disks;
+mod load_bar;
+mod missing_disk;
+mod parts;
+mod pauses;
+mod repairs;
+pub(crate) mod replica_moves;
+mod replication;
+mod scrubs;
+pub mod serve;
+pub mod server;
+pub(crate) mod start_error;
+mod startup_topics;
+pub(crate) mod temporary;
+
+#[cfg(test)]
+mod quorum_tests;

@@ -1,0 +1,314 @@
+//! Quorums whose operator makes a mistake, or whose nodes hang or go silent.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use ottla_control_plane::quorum::BrokerOptions;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::Endpoint;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use ottla_wire::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest};
+
+use super::*;
+use crate::death_watch;
+use crate::node::full_disks;
+use crate::node::server::Server;
+
+impl Cluster {
+    fn node(&self, index: usize) -> &Arc<Node> {
+        self.nodes[index].as_ref().expect("it runs")
+    }
+
+    /// Gives a node a new disk, as `kafka-storage format --standalone` does.
+    async fn format_standalone(&mut self, index: usize) {
+        self.drop_node(index).await;
+        std::fs::remove_dir_all(self.path(index)).expect("removed");
+        let key = ReplicaKey { id: index as i32 + 1, directory_id: Uuid::from_u128(2000) };
+        let endpoints = vec![VoterEndpoint { name: "CONTROLLER".to_owned(), host: "127.0.0.1".to_owned(), port: self.ports[index].number }];
+        format_node(self.dir.path(), index, key.directory_id, Some(VoterSet::new([Voter { key, endpoints, kraft_versions: (0, 1) }])));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_that_is_formatted_as_standalone_stops_and_the_others_go_on() {
+    let mut cluster = Cluster::start(3, 0, &[]).await;
+    cluster.write("before").await;
+    let lost = cluster.leader().await;
+    cluster.format_standalone(lost).await;
+    cluster.write("without").await;
+    cluster.start_node(lost);
+    let reason = tokio::time::timeout(PATIENCE, cluster.node(lost).controller.failed()).await.expect("it stops");
+    assert!(reason.contains("--no-initial-controllers"), "{reason}");
+    assert!(reason.contains("if this node has the cluster's topics"), "it cannot know which quorum is the right one: {reason}");
+    cluster.drop_node(lost).await;
+    assert_eq!(cluster.open(lost).err().map(|error| error.to_string()), Some(reason), "it does not start again");
+    cluster.write("after").await;
+    assert_eq!(users(&*cluster.settled().await), ["after", "before", "without"]);
+}
+
+/// Returns the registration of a broker that has no process, and listens on `port` if any.
+fn registration(node: &Node, id: i32, port: Option<u16>) -> BrokerRegistrationRequest {
+    let endpoint = |port| Endpoint { name: "INTERNAL".to_owned(), host: "127.0.0.1".to_owned(), port, security_protocol: 0 };
+    let options = BrokerOptions {
+        cluster_id: node.cluster_id.clone(),
+        listeners: port.map(endpoint).into_iter().collect(),
+        rack: None,
+        directories: vec![Uuid::from_u128((id as u128) << 100)],
+        previous_broker_epoch: -1,
+        incarnation_id: Uuid::from_u128((id as u128) << 101),
+    };
+    options.registration_request(id)
+}
+
+/// Creates a topic on a cluster without brokers, by registering one that does not exist.
+async fn create_topic(node: &Node) {
+    let broker_epoch = node.controller.register_broker(registration(node, 9, None)).await.broker_epoch;
+    let heartbeat = BrokerHeartbeatRequest { broker_id: 9, broker_epoch, current_metadata_offset: i64::MAX, ..Default::default() };
+    node.controller.heartbeat(heartbeat).await;
+    let topic = CreatableTopic { name: "t".to_owned(), num_partitions: 1, replication_factor: 1, ..Default::default() };
+    let response = node.controller.create_topics(CreateTopicsRequest { topics: vec![topic], ..Default::default() }, None).await;
+    assert_eq!(response.topics[0].error_code, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_keeps_its_metadata_from_a_quorum_that_was_founded_again() {
+    // The new quorum asks for a cut, offers a short snapshot, or offers one that is further than the
+    // broker's log.
+    for (has_snapshots, writes) in [(false, 0), (true, 0), (true, 100)] {
+        let mut cluster = Cluster::start(1, 1, &[("metadata.max.idle.interval.ms", "0")]).await;
+        create_topic(cluster.node(0)).await;
+        for index in 0..20 {
+            cluster.write(&format!("user-{index}")).await;
+        }
+        cluster.settled().await;
+        cluster.drop_node(1).await;
+        let log = cluster.path(1).join("__cluster_metadata-0");
+        let files = || {
+            let paths = std::fs::read_dir(&log).expect("listed").map(|entry| entry.expect("a file").path());
+            let paths = paths.filter(|path| path.extension().is_some_and(|suffix| suffix == "log" || suffix == "checkpoint"));
+            paths.map(|path| (std::fs::metadata(&path).expect("a file").len(), path)).collect::<BTreeSet<_>>()
+        };
+
+        cluster.close(0).await;
+        let copy = cluster.dir.path().join("copy");
+        std::fs::rename(cluster.path(0), &copy).expect("renamed");
+        std::fs::create_dir(cluster.path(0)).expect("created");
+        cluster.format_standalone(0).await;
+        for _ in 0..3 {
+            cluster.start_node(0);
+            cluster.close(0).await;
+        }
+        let usual = cluster.properties.clone();
+        if has_snapshots {
+            cluster.properties.extend([("metadata.log.max.record.bytes.between.snapshots", "1"), ("metadata.max.retention.bytes", "1")]);
+        }
+        cluster.start_node(0);
+        for _ in 0..writes {
+            cluster.write("other").await;
+        }
+        let first = cluster.path(0).join("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint");
+        eventually("cleaning", || (first.exists() != has_snapshots).then_some(())).await;
+        cluster.properties = usual;
+
+        let before = files();
+        for _ in 0..2 {
+            cluster.drop_node(1).await;
+            cluster.start_node(1);
+            let broker = cluster.node(1);
+            eventually("decision", || (broker.controller.refused_leaders() > 0 || broker.image().provenance.offset > 0).then_some(()))
+                .await;
+            assert_eq!((broker.controller.refused_leaders(), files()), (1, before.clone()), "{has_snapshots}, {writes}");
+        }
+
+        // The right controller comes back, in a lower epoch than the wrong one had.
+        cluster.close(0).await;
+        std::fs::remove_dir_all(cluster.path(0)).expect("removed");
+        std::fs::rename(&copy, cluster.path(0)).expect("renamed");
+        cluster.start_node(0);
+        assert_eq!(users(&*cluster.settled().await).len(), 20);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_controller_whose_metadata_finds_no_space_ends_unless_it_is_the_only_one() {
+    let cluster = Cluster::format(3, 0, &[]).await;
+    let properties = [
+        ("process.roles", "controller".to_owned()),
+        ("node.id", "1".to_owned()),
+        ("controller.listener.names", "CONTROLLER".to_owned()),
+        ("listeners", "CONTROLLER://127.0.0.1:0".to_owned()),
+        ("controller.quorum.bootstrap.servers", format!("127.0.0.1:{}", cluster.ports[1].number)),
+        ("log.dirs", cluster.path(0).display().to_string()),
+    ];
+    let config = BrokerConfig::from_properties(&properties.map(|(name, value)| (name.to_owned(), value)).into()).expect("valid");
+    let server = Server::start(Arc::new(config), SystemClock::shared(), Arc::default()).await.expect("started");
+    let refusals = eventually("end", || {
+        server.metadata_without_space().fetch_add(1, Ordering::Relaxed);
+        None::<String>
+    });
+    let reason = tokio::select! {
+        reason = server.failed() => reason,
+        reason = refusals => reason,
+    };
+    assert!(reason.contains("No space left on device"), "{reason}");
+    server.shutdown().await;
+
+    let alone = Cluster::start(1, 0, &[]).await;
+    assert!(!full_disks::ends_for_metadata(alone.node(0), None).await);
+}
+
+/// A publisher whose disk hangs until the sender is dropped.
+struct Hanging(Mutex<std::sync::mpsc::Receiver<()>>);
+
+impl Publisher for Hanging {
+    fn name(&self) -> &str {
+        "Hanging"
+    }
+
+    fn publish(&self, _: &MetadataDelta, _: &Arc<MetadataImage>) {
+        let _ = self.0.lock().recv();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_controller_whose_publisher_hangs_becomes_active_and_answers_other_nodes() {
+    // The leader writes nothing while it waits a second for its image, and holds each fetch for half
+    // a second. With the short timeout of the other tests, its followers would depose it meanwhile.
+    let mut cluster = Cluster::format(3, 1, &[("controller.quorum.fetch.timeout.ms", "5000")]).await;
+    let mut disks = Vec::new();
+    for index in 0..3 {
+        let (disk, hanging) = std::sync::mpsc::channel();
+        cluster.start_publishing(index, vec![Arc::new(Hanging(Mutex::new(hanging)))]);
+        disks.push(disk);
+    }
+    cluster.start_node(3);
+    tokio::time::timeout(PATIENCE, create_topic(cluster.node(3))).await.expect("answered");
+    assert!((0..3).all(|index| cluster.node(index).image().topics.is_empty()));
+    drop(disks);
+    eventually("topic everywhere", || cluster.running().all(|(_, node)| node.image().topics.topic("t").is_some()).then_some(())).await;
+}
+
+/// These need a port that refuses connections while it is bound. macOS leaves them unanswered.
+#[cfg(target_os = "linux")]
+mod closed_ports {
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    /// A broker that consists of a port and the connection for its heartbeats.
+    struct Shell {
+        id: i32,
+        epoch: i64,
+        /// Keeps the port while nobody listens there.
+        port: TcpSocket,
+        listener: Option<TcpListener>,
+        connection: Option<Connection>,
+    }
+
+    /// The sessions outlast the tests, so only the death watch fences.
+    const LONG_SESSIONS: (&str, &str) = ("broker.session.timeout.ms", "600000");
+
+    impl Shell {
+        fn socket(port: u16) -> TcpSocket {
+            let socket = TcpSocket::new_v4().expect("a socket");
+            socket.set_reuseport(true).expect("set");
+            socket.bind(([127, 0, 0, 1], port).into()).expect("bound");
+            socket
+        }
+
+        /// Registers and unfences a broker whose port refuses connections.
+        async fn register(cluster: &Cluster, id: i32) -> Shell {
+            let port = Shell::socket(0);
+            let node = cluster.node(cluster.leader().await);
+            let request = registration(node, id, Some(port.local_addr().expect("bound").port()));
+            let epoch = node.controller.register_broker(request).await.broker_epoch;
+            let mut shell = Shell { id, epoch, port, listener: None, connection: None };
+            shell.heartbeat(cluster).await;
+            eventually("unfencing", || cluster.running().all(|(_, node)| node.image().cluster.is_active(id)).then_some(())).await;
+            shell
+        }
+
+        /// Sends a heartbeat over a new connection to the active controller.
+        async fn heartbeat(&mut self, cluster: &Cluster) {
+            cluster.write("active").await;
+            let address = ([127, 0, 0, 1], cluster.ports[cluster.leader().await].number).into();
+            let connection = Connection::connect(address, &connection_options(self.id)).await.expect("connected");
+            let (broker_id, broker_epoch) = (self.id, self.epoch);
+            let request = BrokerHeartbeatRequest { broker_id, broker_epoch, current_metadata_offset: i64::MAX, ..Default::default() };
+            assert_eq!(connection.send(&request).await.expect("answered").error_code, 0);
+            self.connection = Some(connection);
+        }
+
+        /// Opens the port, and waits until this many controllers have found it.
+        async fn listen(&mut self, controllers: usize) {
+            let listener = Shell::socket(self.port.local_addr().expect("bound").port()).listen(16).expect("listening");
+            for _ in 0..controllers {
+                tokio::time::timeout(PATIENCE, listener.accept()).await.expect("the controller tries again").expect("accepted");
+            }
+            self.listener = Some(listener);
+        }
+
+        /// Ends the broker's process, and waits until it is fenced.
+        async fn die(&mut self, node: &Node) {
+            (self.listener, self.connection) = (None, None);
+            eventually("fencing", || (!node.image().cluster.is_active(self.id)).then_some(())).await;
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_death_watch_finds_a_port_that_opens_late_under_any_name() {
+        let cluster = Cluster::start(1, 0, &[LONG_SESSIONS]).await;
+        let mut broker = Shell::register(&cluster, 11).await;
+        broker.heartbeat(&cluster).await;
+        broker.listen(1).await;
+        broker.die(cluster.node(0)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_new_controller_does_not_take_a_firewall_for_a_death() {
+        let patient = [
+            ("controller.quorum.fetch.timeout.ms", "20000"),
+            ("inter.broker.listener.name", "INTERNAL"),
+            ("listener.security.protocol.map", "INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"),
+            LONG_SESSIONS,
+        ];
+        let mut cluster = Cluster::start(3, 0, &patient).await;
+        let mut walled = Shell::register(&cluster, 11).await;
+        walled.listen(3).await;
+        walled.listener = None;
+        let leader = cluster.leader().await;
+        cluster.close(leader).await;
+        // The watch has judged the first broker by the time that it has judged a later one.
+        let mut later = Shell::register(&cluster, 12).await;
+        later.listen(2).await;
+        let node = cluster.node(cluster.leader().await);
+        later.die(node).await;
+        assert!(node.image().cluster.is_active(11));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_broken_connection_is_not_a_death_while_living_brokers_refuse_too() {
+        let cluster = Cluster::start(1, 0, &[LONG_SESSIONS]).await;
+        let (mut broken, mut witness) = (Shell::register(&cluster, 11).await, Shell::register(&cluster, 12).await);
+        broken.listen(1).await;
+        witness.listen(1).await;
+        cluster.write("seen").await;
+        (witness.listener, broken.listener, broken.connection) = (None, None, None);
+        // The watch looks at a suspect several times meanwhile.
+        for _ in 0..20 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            assert!(cluster.node(0).image().cluster.is_active(11));
+        }
+        witness.listen(1).await;
+        broken.die(cluster.node(0)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_death_watch_can_be_turned_off() {
+    let cluster = Cluster::start(1, 0, &[("controller.death.watch.enable", "false")]).await;
+    tokio::time::timeout(PATIENCE, death_watch::run(Arc::clone(cluster.node(0)))).await.expect("it does not run");
+    let misspelled = [("controller.death.watch.enable".to_owned(), "off".to_owned())].into_iter().collect();
+    let error = BrokerConfig::from_properties(&misspelled).expect_err("refused");
+    assert_eq!(error.to_string(), "controller.death.watch.enable=off: expected true or false");
+}

@@ -1,0 +1,268 @@
+//! Repairs the damage that is found in this broker's logs from their other replicas, whether the broker
+//! leads or follows; see `storage::damage` of the log. Kafka does not repair.
+//!
+//! Most repairs take one fetch. A leader whose repair takes longer hands the partition over, if that
+//! helps its readers.
+
+pub(super) mod backfill;
+mod peer;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_data_plane::context::Broker;
+use ottla_log::internal::damage::{self, Damage};
+use ottla_log::internal::{RepairError, Source, is_any_stalled, unless_stalled};
+use ottla_log::metadata::image::directory;
+use ottla_log::storage::log::Log;
+use ottla_replication::partition::Partition;
+use ottla_server_common::tasks::{boxed, is_stopping, spawn_blocking};
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Backoff;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use tracing::{error, info, warn};
+
+use peer::Peer;
+
+const REPAIRS_AT_ONCE: usize = 4;
+/// The pauses after failed repairs.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+/// The first tries often come before the metadata or the other brokers.
+const ADVISE_AFTER: Duration = Duration::from_millis(500);
+const HAND_OVER_AFTER: Duration = Duration::from_secs(3);
+/// Replicas that are all damaged must not hand the partition round and round.
+const HAND_OVER_AGAIN_AFTER: Duration = Duration::from_secs(60);
+/// A replica that only restarts or stalls gets this long before two damaged, compacted logs are mixed.
+const MIX_AFTER: Duration = Duration::from_secs(20);
+/// When no replica has given the batches for this long, readers get an error that they do not retry.
+const LOST_AFTER: Duration = Duration::from_secs(30);
+
+/// Why a log is still damaged.
+struct Failure {
+    advice: String,
+    /// As far as this broker can tell, no other replica can read those offsets now.
+    has_no_source: bool,
+}
+
+/// Repairs logs until the broker stops.
+pub(super) async fn run(broker: Arc<Broker>) {
+    let (mut shutdown, mut discoveries) = (broker.shutdown_signal(), damage::discoveries());
+    let turns = Arc::new(Semaphore::new(REPAIRS_AT_ONCE));
+    let (mut tasks, mut running, mut due) = (JoinSet::new(), BTreeSet::new(), BTreeSet::new());
+    // Loading may have found some.
+    discoveries.mark_changed();
+    loop {
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(is_stopping) => break,
+            _ = discoveries.changed() => {
+                let logs = broker.replicas.log_dirs().logs();
+                due.extend(logs.iter().filter(|log| log.has_damage()).map(|log| log.topic_partition().clone()));
+            }
+            Some(Ok(ended)) = tasks.join_next() => drop(running.remove(&ended)),
+        }
+        // A task that is about to end has missed what was found last.
+        for topic_partition in due.extract_if(.., |it| running.insert(it.clone())) {
+            let (broker, turns) = (Arc::clone(&broker), Arc::clone(&turns));
+            tasks.spawn(boxed(async move {
+                repair_until_sound(&broker, &topic_partition, &turns).await;
+                topic_partition
+            }));
+        }
+    }
+    // No log may change once the broker closes them.
+    while tasks.join_next().await.is_some() {}
+}
+
+async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartition, turns: &Semaphore) {
+    let (mut shutdown, repairs) = (broker.shutdown_signal(), &broker.replicas.host().repairs);
+    let (mut failures, mut failing_since, mut hand_over_at) = (0, None, Instant::now() + HAND_OVER_AFTER);
+    loop {
+        let may_mix = failing_since.is_some_and(|since: Instant| since.elapsed() >= MIX_AFTER);
+        // A read of a bad sector can hold up its disk for seconds, so these retries become ever rarer.
+        let retries_reads = failures == 0 || u32::is_power_of_two(failures);
+        let mut attempt = std::pin::pin!(async {
+            // Repairs on a disk that hangs may keep all turns.
+            let _turn = unless_stalled(is_any_stalled, turns.acquire()).await;
+            let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
+            spawn_blocking(move || repair(&broker, &topic_partition, may_mix, retries_reads)).await
+        });
+        let outcome = match timeout(HAND_OVER_AFTER, &mut attempt).await {
+            Ok(outcome) => outcome,
+            Err(_) => {
+                hand_over(broker, topic_partition, &mut hand_over_at).await;
+                attempt.await
+            }
+        };
+        let failure = match outcome {
+            Ok(Ok(false)) => return,
+            Ok(Ok(true)) => {
+                (failures, failing_since) = (0, None);
+                continue;
+            }
+            Ok(Err(failure)) => failure,
+            Err(panic) => Failure { advice: format!("the repair failed: {panic}"), has_no_source: false },
+        };
+        let failing = failing_since.get_or_insert_with(Instant::now).elapsed();
+        if broker.is_stopping() {
+            return;
+        }
+        if failing >= ADVISE_AFTER && repairs.advise(topic_partition, &failure.advice, failure.has_no_source && failing >= LOST_AFTER) {
+            error!("{topic_partition} is still damaged: {}", failure.advice);
+        }
+        hand_over(broker, topic_partition, &mut hand_over_at).await;
+        if timeout(PAUSES.exact(failures), shutdown.wait_for(is_stopping)).await.is_ok() {
+            return;
+        }
+        failures += 1;
+    }
+}
+
+/// Has another in-sync replica lead, unless it is before `not_before`. The controller, Apache's too,
+/// takes a replica in the lost directory out of the ISR. [`super::directories`] then reports the true
+/// directory, and the replica comes back as a follower.
+async fn hand_over(broker: &Arc<Broker>, topic_partition: &TopicPartition, not_before: &mut Instant) {
+    let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else { return };
+    let (asking, asked) = (Arc::clone(broker), Arc::clone(&partition));
+    if Instant::now() >= *not_before && spawn_blocking(move || has_better_leader(&asking, &asked)).await.unwrap_or(false) {
+        *not_before = Instant::now() + HAND_OVER_AGAIN_AFTER;
+        warn!("{topic_partition}: handing the partition to another replica, because this one is damaged");
+        let replica = [(partition.topic_id(), topic_partition.partition, directory::LOST)];
+        // Without a controller the repair goes on all the same.
+        let _ = timeout(HAND_OVER_AFTER, broker.controller.assign_directories(&replica)).await;
+    }
+}
+
+/// Returns whether this broker leads, and its successor would serve more. Blocks.
+fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
+    let Some((log, damage)) = partition.leader_log(-1).ok().and_then(|log| log.damage().pop().map(|damage| (log, damage))) else {
+        return false;
+    };
+    let mut peers = Peer::all(broker, partition);
+    peers.retain(|peer| peer.is_in_sync());
+    // Followers cannot pass an uncommitted batch, so all writes wait. A new leader goes on without it.
+    let is_uncommitted = damage.offsets.end > log.high_watermark();
+    let offset = damage.offsets.start.max(log.log_start_offset());
+    let helps = |peer: &Peer<'_>| log.can_read_from(peer, offset) || peer.has_denied() || is_uncommitted;
+    // The controller elects the first. If that has just died, the partition would have no leader.
+    peers.iter().any(helps) && peers[0].has_answered()
+}
+
+/// Tries to repair all damage of a log. Returns false if it has none. Blocks.
+fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retries_reads: bool) -> Result<bool, Failure> {
+    let log = broker.replicas.log_dirs().log(topic_partition);
+    if let Some(log) = log.as_ref().filter(|_| retries_reads) {
+        log.retry_bad_blocks();
+    }
+    let damage = log.as_ref().map(|log| log.damage()).unwrap_or_default();
+    broker.replicas.host().repairs.note(topic_partition, !damage.is_empty());
+    let (Some(log), Some(last)) = (log, damage.last()) else { return Ok(false) };
+    let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else {
+        return Err(Failure { advice: "the repair waits for the cluster's metadata".to_owned(), has_no_source: false });
+    };
+    if log.is_frozen() {
+        return Err(Failure { advice: "the repair waits until this broker has remote storage".to_owned(), has_no_source: false });
+    }
+    let peers = Peer::all(broker, &partition);
+    if peers.is_empty() {
+        if log.shed_uploaded_damage() {
+            return Err(left_to_the_store());
+        }
+        let advice = format!("the partition has no other replica, so {}", how_to_go_on(&log, last));
+        return Err(Failure { advice, has_no_source: true });
+    }
+    let sources: Vec<&dyn Source> = peers.iter().map(|peer| peer as &dyn Source).collect();
+    let mut failed = None;
+    for damage in &damage {
+        // A replica that has compacted otherwise does not fit, and the next may.
+        match with_each_first(&sources, |sources| log.repair(damage, sources).map(|it| note_repaired(broker, topic_partition, &it))) {
+            Ok(()) => {}
+            Err(error) if failed.is_none() || matches!(error, RepairError::NeedsRebuild) => failed = Some(error),
+            Err(_) => {}
+        }
+    }
+    if matches!(failed, Some(RepairError::NeedsRebuild)) {
+        let rebuild = |mixes| with_each_first(&sources, |sources| rebuild(broker, &partition, &log, sources, mixes));
+        failed =
+            rebuild(false).or_else(|error| if may_mix && peers.iter().any(Peer::is_damaged) { rebuild(true) } else { Err(error) }).err();
+    }
+    match failed {
+        None => Ok(true),
+        Some(_) if log.shed_uploaded_damage() => Err(left_to_the_store()),
+        Some(RepairError::NoSource(reason)) if peers.iter().any(|peer| peer.has_denied()) => {
+            Err(Failure { advice: format!("{reason}; Apache Kafka needs that right for a repair"), has_no_source: false })
+        }
+        Some(RepairError::NoSource(reason)) => {
+            let advice =
+                format!("{reason}; the repair goes on when a replica can give the records. If none ever can, {}", how_to_go_on(&log, last));
+            Err(Failure { advice, has_no_source: true })
+        }
+        Some(error) => Err(Failure { advice: format!("the repair failed, and is tried again: {error}"), has_no_source: false }),
+    }
+}
+
+fn left_to_the_store() -> Failure {
+    Failure { advice: "the damaged segment is uploaded, and leaves the disk once the store confirms that".to_owned(), has_no_source: false }
+}
+
+/// Calls `repair` with each of `sources` in front, until it succeeds. Otherwise returns the error that
+/// leaves most hope.
+fn with_each_first(sources: &[&dyn Source], repair: impl Fn(&[&dyn Source]) -> Result<(), RepairError>) -> Result<(), RepairError> {
+    let (mut sources, mut outcome) = (sources.to_vec(), Ok(()));
+    for _ in 0..sources.len() {
+        match repair(&sources) {
+            Err(RepairError::NoSource(_)) if outcome.is_err() => {}
+            Err(error @ (RepairError::NoSource(_) | RepairError::NeedsRebuild)) => outcome = Err(error),
+            done => return done,
+        }
+        sources.rotate_left(1);
+    }
+    outcome
+}
+
+fn rebuild(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, sources: &[&dyn Source], mixes: bool) -> Result<(), RepairError> {
+    let topic_partition = log.topic_partition();
+    let mut rebuild = broker.replicas.log_dirs().begin_rebuild(log, sources)?;
+    rebuild.mixes = mixes;
+    info!("{topic_partition}: making a new copy of the log, because its damage cannot be repaired in place");
+    rebuild.catch_up(|| broker.is_stopping())?;
+    let damage = log.damage();
+    partition.replace_log(|| rebuild.finish().map(Some))?;
+    broker.replicas.share_syncs(partition);
+    note_repaired(broker, topic_partition, &damage);
+    Ok(())
+}
+
+fn note_repaired(broker: &Broker, topic_partition: &TopicPartition, damage: &[Damage]) {
+    broker.replicas.host().repairs.repaired.fetch_add(damage.len() as u64, Ordering::Relaxed);
+    for Damage { path, bytes, .. } in damage {
+        warn!(
+            "{topic_partition}: repaired {} at byte {} from another replica; the damaged bytes are set aside",
+            path.display(),
+            bytes.start
+        );
+    }
+}
+
+/// Says what an operator can do about offsets that no replica has.
+fn how_to_go_on(log: &Log, last: &Damage) -> String {
+    let (name, dir) = (log.topic_partition(), log.dir());
+    let meanwhile = match topic_name::is_internal(&name.topic) {
+        true => "Its coordinator cannot load it".to_owned(),
+        false => format!("Consumers can go on at offset {}", last.offsets.end),
+    };
+    if log.is_tiered() && log.highest_remote_offset().is_none() {
+        return "the repair waits for the list of remote segments".to_owned();
+    }
+    let uploads = log.highest_remote_offset().map(|highest| format!(" --uploads-end {name}:{}", highest + 1)).unwrap_or_default();
+    format!(
+        "those offsets are lost, unless a backup has the file. {meanwhile}. To take the damage out, stop this broker and run: \
+         ottla check --accept-loss {name} {}{uploads}",
+        dir.parent().unwrap_or(&dir).display()
+    )
+}

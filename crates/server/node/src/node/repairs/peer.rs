@@ -1,0 +1,114 @@
+//! Reads from another replica of a partition for a repair. It fetches as Kafka's debugging replica,
+//! which leaders and followers both serve, and which does not count for the ISR.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_data_plane::context::Broker;
+use ottla_log::internal::Source;
+use ottla_replication::partition::Partition;
+use ottla_replication::peer_offsets::PeerOffsets;
+use ottla_replication::replicas::peers::fetched;
+use ottla_server_common::tasks::is_stopping;
+use ottla_wire::internal::SharedSort;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::runtime::Handle;
+
+const FETCH_BYTES: i32 = 1 << 20;
+/// After this time the next replica is asked.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// A replica on another broker. Its reads block.
+pub(super) struct Peer<'a> {
+    broker: &'a Broker,
+    partition: &'a Partition,
+    pub(super) id: i32,
+    /// Its log start offset at the last read that succeeded.
+    pub(super) log_start_offset: Cell<i64>,
+    /// The code in its last answer, unless it has given none.
+    last_answer: Cell<Option<ErrorCode>>,
+}
+
+impl<'a> Peer<'a> {
+    /// Returns the other replicas, those in sync first.
+    pub(super) fn all(broker: &'a Broker, partition: &'a Partition) -> Vec<Peer<'a>> {
+        let registration = partition.registration();
+        let others = registration.replicas.iter().filter(|&&id| id != broker.node_id());
+        let mut peers: Vec<Peer<'a>> =
+            others.map(|&id| Peer { broker, partition, id, log_start_offset: Cell::new(-1), last_answer: Cell::new(None) }).collect();
+        peers.shared_sort_by_key(|peer| !peer.is_in_sync());
+        peers
+    }
+
+    pub(super) fn has_answered(&self) -> bool {
+        self.last_answer.get().is_some()
+    }
+
+    pub(super) fn is_out_of_range(&self) -> bool {
+        self.last_answer.get() == Some(ErrorCode::OffsetOutOfRange)
+    }
+
+    pub(super) fn has_denied(&self) -> bool {
+        self.last_answer.get() == Some(ErrorCode::TopicAuthorizationFailed)
+    }
+
+    /// Its error names the broker.
+    pub(super) fn offsets(&self) -> Result<PeerOffsets, String> {
+        let asked = self.unless_stopping(self.broker.replicas.offsets_on(self.id, self.partition.topic_partition()));
+        asked.unwrap_or_else(|| Err("the broker stops".to_owned()))
+    }
+
+    fn unless_stopping<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut shutdown = self.broker.shutdown_signal();
+        Handle::current().block_on(async {
+            tokio::select! {
+                // A repair that a disk has held up may get here when the runtime has no timers any more.
+                biased;
+                _ = shutdown.wait_for(is_stopping) => None,
+                done = work => Some(done),
+            }
+        })
+    }
+}
+
+impl std::fmt::Display for Peer<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "broker {}", self.id)
+    }
+}
+
+impl Source for Peer<'_> {
+    fn read(&self, offset: i64) -> Result<Bytes, String> {
+        self.last_answer.set(None);
+        let is_running = self.broker.image().cluster.broker(self.id).is_some_and(|broker| !broker.fenced);
+        let fetchers = self.broker.replicas.fetchers().filter(|_| is_running).ok_or("is down")?;
+        let request = self.broker.replicas.debugging_fetch(
+            self.partition.topic_id(),
+            self.partition.topic_partition().partition,
+            offset,
+            FETCH_BYTES,
+        );
+        let response = self.unless_stopping(async { tokio::time::timeout(PATIENCE, fetchers.fetch_once(self.id, &request)).await });
+        let response = response.and_then(|in_time| in_time.ok()?.ok()).ok_or("does not answer")?;
+        let (code, log_start_offset, records) = fetched(response);
+        self.last_answer.set(Some(code));
+        match code {
+            ErrorCode::None => {
+                self.log_start_offset.set(log_start_offset);
+                Ok(records)
+            }
+            ErrorCode::TopicAuthorizationFailed => Err("denies this broker Read on the topic".to_owned()),
+            ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage => Err(format!("cannot read offset {offset} either")),
+            error => Err(format!("answers {}", error.name())),
+        }
+    }
+
+    fn is_damaged(&self) -> bool {
+        matches!(self.last_answer.get(), Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage))
+    }
+
+    fn is_in_sync(&self) -> bool {
+        self.partition.registration().isr.contains(&self.id)
+    }
+}

@@ -1,0 +1,162 @@
+//! Moves replicas from one log directory to another. It copies each log to a future log in the
+//! other directory, and replaces the log when the copy has caught up. Source:
+//! `ReplicaAlterLogDirsManager`, `ReplicaAlterLogDirsThread`.
+//!
+//! Invariant: nobody can append to the partition while its log is replaced.
+//! Invariant: the controller knows the new directory before the log is replaced. Otherwise a start
+//! without the new disk would look for the log on the old one, and create an empty log there.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_data_plane::context::Broker;
+use ottla_log::metadata::features::MetadataVersion;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
+use ottla_log::storage::log_dirs::{FutureReplica, MoveError};
+use ottla_server_common::tasks::{is_stopping, spawn_blocking};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tracing::warn;
+
+/// The number of bytes that one step copies (`replica.fetch.max.bytes`). With a low limit a step is
+/// smaller, so that a change of the limit soon takes effect.
+const STEP_BYTES: usize = 1 << 20;
+const SMALLEST_STEP_BYTES: usize = 64 << 10;
+const LIMIT_CONFIG: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+/// When the copy lags by at most this many records, the rest is copied while appends wait.
+const SMALL_LAG: i64 = 1000;
+/// The most steps between the controller's answer and the moment when appends must wait.
+const CATCH_UP_STEPS: usize = 64;
+/// The pause after a step that could neither copy nor finish.
+const IDLE_PAUSE: Duration = Duration::from_millis(200);
+const FAILURE_PAUSE: Duration = Duration::from_secs(5);
+
+/// Moves replicas until the broker stops.
+pub(crate) async fn run(broker: Arc<Broker>) {
+    let mut shutdown = broker.shutdown_signal();
+    loop {
+        let mut futures = broker.replicas.log_dirs().future_replicas();
+        // A copy whose source is offline stays as it is.
+        if futures.extract_if(.., |future| broker.replicas.log_dirs().log(&future.topic_partition).is_none()).count() > 0 {
+            let broker = Arc::clone(&broker);
+            let _ = spawn_blocking(move || set_abandoned_aside(&broker)).await;
+        }
+        if futures.is_empty() {
+            tokio::select! {
+                biased;
+                _ = shutdown.wait_for(is_stopping) => return,
+                () = broker.replica_moves.notified() => {}
+            }
+        }
+        for future in futures {
+            let pause = step(&broker, &future).await.unwrap_or_else(|failure| {
+                warn!(topic_partition = %future.topic_partition, "moving the replica failed, trying again: {failure}");
+                FAILURE_PAUSE
+            });
+            if tokio::time::timeout(pause, shutdown.wait_for(is_stopping)).await.is_ok() {
+                return;
+            }
+        }
+    }
+}
+
+/// Sets aside the copies of replicas that this broker should no longer have.
+fn set_abandoned_aside(broker: &Broker) {
+    let image = broker.image();
+    // An image without a version is from before the first metadata.
+    if image.features.metadata_version.is_some() {
+        broker.replicas.log_dirs().set_abandoned_futures_aside(|topic_partition, topic_id| {
+            let registration = image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(topic_partition.partition));
+            registration.is_some_and(|registration| registration.replicas.contains(&broker.node_id()))
+        });
+    }
+}
+
+/// Copies the next part of one replica, and replaces its log if little is left. Returns how long to
+/// wait, mostly because of `replica.alter.log.dirs.io.max.bytes.per.second`.
+async fn step(broker: &Arc<Broker>, future: &FutureReplica) -> Result<Duration, String> {
+    let topic_partition = &future.topic_partition;
+    let bytes_per_second = limit(broker);
+    let step_bytes = usize::try_from(bytes_per_second).unwrap_or(STEP_BYTES).clamp(SMALLEST_STEP_BYTES, STEP_BYTES);
+    let bytes = blocking(broker, topic_partition, move |broker, it| broker.replicas.log_dirs().copy_to_future(it, step_bytes)).await?;
+    // The rest is copied at full speed, and a few records can be large.
+    let rest = broker.replicas.log_dirs().log(topic_partition).map_or(0, |log| log.size_bytes().saturating_sub(future.log.size_bytes()));
+    let is_near = future.offset_lag <= SMALL_LAG && rest <= bytes_per_second.max(step_bytes as u64);
+    let is_moved = (is_near || bytes == 0) && finish(broker, topic_partition).await?;
+    Ok(if bytes == 0 && !is_moved { IDLE_PAUSE } else { Duration::from_millis((bytes as u64).saturating_mul(1000) / bytes_per_second) })
+}
+
+/// Runs work on a partition's logs in the pool for work that may block.
+async fn blocking<T: Send + 'static>(
+    broker: &Arc<Broker>,
+    topic_partition: &TopicPartition,
+    work: impl FnOnce(&Broker, &TopicPartition) -> Result<T, MoveError> + Send + 'static,
+) -> Result<T, String> {
+    let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
+    let done = spawn_blocking(move || work(&broker, &topic_partition)).await;
+    done.map_err(|failure| failure.to_string())?.map_err(|failure| failure.to_string())
+}
+
+/// Returns how many bytes may be copied per second. Like the other quotas for replication, this is
+/// set only in the metadata.
+fn limit(broker: &Broker) -> u64 {
+    let image = broker.image();
+    let set_on = |resource: &ConfigResource| image.configs.resource(resource).and_then(|set| set.get(LIMIT_CONFIG).cloned());
+    let own = ConfigResource { type_: ConfigResourceType::Broker, name: broker.node_id().to_string() };
+    let set = set_on(&own).or_else(|| set_on(&ConfigResource::broker_default()));
+    set.and_then(|text| text.trim().parse().ok()).unwrap_or(u64::MAX).max(1)
+}
+
+/// Tells the controller the new directory, copies the rest and replaces the log. Returns whether the
+/// log was replaced.
+async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Result<bool, String> {
+    let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else {
+        // The partition is either not known yet, because the first image has not arrived, or it was
+        // deleted, which ends the move.
+        return Ok(false);
+    };
+    let announced = blocking(broker, topic_partition, |broker, it| broker.replicas.log_dirs().announce_future(it)).await?;
+    let Some(directory) = announced else { return Ok(false) };
+    let mut shutdown = broker.shutdown_signal();
+    tokio::select! {
+        biased;
+        _ = shutdown.wait_for(is_stopping) => return Ok(false),
+        assigned = assign(broker, (partition.topic_id(), topic_partition.partition, directory)) => assigned?,
+    }
+    blocking(broker, topic_partition, move |broker, topic_partition| {
+        let log_dirs = broker.replicas.log_dirs();
+        // Appends need not wait for what arrived while the copy was synced.
+        for _ in 0..CATCH_UP_STEPS {
+            if log_dirs.copy_to_future(topic_partition, STEP_BYTES)? == 0 {
+                break;
+            }
+        }
+        let is_moved = partition.replace_log(|| {
+            // The move may have been cancelled meanwhile, and another one begun.
+            if log_dirs.announced_directory_of(topic_partition) != Some(directory) {
+                return Ok(None);
+            }
+            while log_dirs.copy_to_future(topic_partition, STEP_BYTES)? > 0 {}
+            log_dirs.promote_future(topic_partition)
+        })?;
+        if is_moved {
+            broker.replicas.share_syncs(&partition);
+        }
+        Ok(is_moved)
+    })
+    .await
+}
+
+/// Tells the controller the directory of a replica, as `(topic, partition, directory)`.
+async fn assign(broker: &Broker, replica: (Uuid, i32, Uuid)) -> Result<(), String> {
+    if !broker.image().features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
+        return Ok(());
+    }
+    let response = broker.controller.assign_directories(&[replica]).await;
+    let partitions = response.directories.iter().flat_map(|directory| &directory.topics).flat_map(|topic| &topic.partitions);
+    match partitions.map(|partition| partition.error_code).chain([response.error_code]).find(|code| *code != ErrorCode::None.code()) {
+        Some(code) => Err(format!("the controller refused the new directory: {}", ErrorCode::from_code(code).name())),
+        None => Ok(()),
+    }
+}

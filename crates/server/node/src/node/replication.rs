@@ -1,0 +1,84 @@
+//! Sets up the partitions of a broker and the fetchers that copy them from other brokers, as the
+//! configs say, and brings the leaders' wishes for other in-sync replicas to the controller.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::conn::ConnectionOptions;
+use ottla_client::nodes::{NodeConnections, NodeCredentials};
+use ottla_control_plane::config::BrokerConfig;
+use ottla_data_plane::context::Broker;
+use ottla_log::storage::log_dirs::LogDirs;
+use ottla_replication::fetcher::{FetcherConfig, Fetchers};
+use ottla_replication::host::Host;
+use ottla_replication::isr_changes;
+use ottla_replication::replicas::{LogConfigs, RecordLimits, Replicas, TierConfigs};
+use ottla_server_common::tasks::is_stopping;
+use ottla_wire::common::clock::Clock;
+
+/// The space for the fields of a fetch response besides the records.
+const RESPONSE_FIELD_BYTES: usize = 64 << 20;
+
+pub(super) fn replicas(
+    config: &BrokerConfig,
+    clock: &Arc<dyn Clock>,
+    log_dirs: &Arc<LogDirs>,
+    log_configs: LogConfigs,
+    record_limits: RecordLimits,
+    tier_configs: TierConfigs,
+    credentials: NodeCredentials,
+) -> Arc<Replicas> {
+    let max_lag_ms = u64::try_from(config.replica_lag_time_max_ms).unwrap_or(0);
+    let host = Arc::new(Host::new(config.node_id, Arc::clone(clock), max_lag_ms));
+    let replicas = Replicas::on(Arc::clone(&host), Arc::clone(log_dirs), log_configs)
+        .with_record_limits(record_limits)
+        .with_tier_configs(tier_configs);
+    let fetcher_config = fetcher_config(config);
+    let socket_timeout = Duration::from_millis(fetcher_config.replica_socket_timeout_ms);
+    // One batch can be larger than the limit of a response.
+    let largest_batch = usize::try_from(config.socket_request_max_bytes).unwrap_or(0);
+    let response_bytes = usize::try_from(fetcher_config.replica_fetch_response_max_bytes).unwrap_or(0);
+    let options = ConnectionOptions {
+        client_id: format!("broker-{}-fetcher", config.node_id),
+        setup_timeout: socket_timeout,
+        request_timeout: socket_timeout,
+        send_buffer: None,
+        receive_buffer: None,
+        max_response_bytes: response_bytes.max(largest_batch).saturating_add(RESPONSE_FIELD_BYTES),
+    };
+    let connections = NodeConnections::with_credentials(options, credentials);
+    replicas.fetch_with(Fetchers::new(host, Arc::new(connections), fetcher_config));
+    replicas.shared()
+}
+
+/// Has the controller change the in-sync replicas of partitions that this broker leads, until the
+/// broker stops.
+pub(super) async fn change_isrs(broker: Arc<Broker>) {
+    let mut shutdown = broker.shutdown_signal();
+    let changes = isr_changes::run(&broker.replicas, |mut request| {
+        request.broker_epoch = broker.controller.broker_epoch();
+        broker.controller.alter_partition(request)
+    });
+    tokio::select! {
+        () = changes => {}
+        _ = shutdown.wait_for(is_stopping) => {}
+    }
+}
+
+fn fetcher_config(config: &BrokerConfig) -> FetcherConfig {
+    let int = |name: &str| i32::try_from(config.long(name)).unwrap_or(i32::MAX);
+    let millis = |name: &str| u64::try_from(config.long(name)).unwrap_or(0);
+    FetcherConfig {
+        inter_broker_listener_name: config.inter_broker_listener_name.clone(),
+        num_replica_fetchers: u32::try_from(config.long("num.replica.fetchers")).unwrap_or(1),
+        replica_fetch_backoff_ms: millis("replica.fetch.backoff.ms"),
+        replica_fetch_max_bytes: int("replica.fetch.max.bytes"),
+        replica_fetch_min_bytes: int("replica.fetch.min.bytes"),
+        replica_fetch_response_max_bytes: int("replica.fetch.response.max.bytes"),
+        replica_fetch_wait_max_ms: millis("replica.fetch.wait.max.ms"),
+        replica_socket_timeout_ms: millis("replica.socket.timeout.ms"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,239 @@
+//! `ottla serve` runs one node from the command line, from its first start to its clean end.
+//!
+//! Standard output gets one line, when the node is ready for its first produce, and with `--secure`
+//! a second one that says how to connect. Each service of `--with` adds its own. Everything else goes
+//! to standard error. If the node cannot start, it prints the reason there in one line and exits
+//! with code 1.
+
+pub(super) mod advice;
+pub(crate) mod check;
+mod command_line;
+mod companions;
+mod environment;
+mod nodes;
+mod own_registry;
+mod remote;
+mod secure;
+mod stays_secure;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::Write;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail};
+use ottla_log::internal::Workers;
+use ottla_service::companion::Companion;
+use ottla_service::loggers::{self, LogFormat};
+use ottla_service::open_files;
+use ottla_service::signals::StopSignals;
+use tracing::{info, warn};
+
+pub use self::command_line::command;
+use self::command_line::{Options, Stop};
+use self::companions::{Companions, Host};
+use self::secure::Secured;
+use super::load_bar::{LoadBar, LogLines};
+use super::missing_disk;
+use super::server::Server;
+pub(crate) use super::startup_topics::ReadTopics;
+use ottla_control_plane::config::BrokerConfig;
+use ottla_control_plane::schema_validation::registry;
+use ottla_control_plane::schema_validation::validator::{OpenValidator, Validator};
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::load_progress::LoadProgress;
+use ottla_log::storage::meta_properties::MetaProperties;
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::errors::one_line;
+use ottla_wire::common::properties::PropertiesFile;
+
+use super::startup_topics::StartupTopics;
+use crate::service_states;
+
+/// How long the process waits for its other threads after the node has stopped.
+const LAST_WORK_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Runs a node with the arguments after `ottla serve`, until it ends.
+pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+    main_with(args.into_iter().collect(), &[], no_validator, |_, _| Err("--topics is not available in an embedded broker".to_owned()))
+}
+
+fn no_validator(_: &BTreeMap<String, String>, _: fn(&str)) -> Result<Box<dyn Validator>, String> {
+    Err("this program embeds a broker without that ability".to_owned())
+}
+
+pub(crate) fn command_with(companions: &[Companion]) -> clap::Command {
+    companions::add_option(command(), companions)
+}
+
+pub(crate) fn main_with(args: Vec<OsString>, companions: &[Companion], open_validator: OpenValidator, read_topics: ReadTopics) -> ExitCode {
+    let options = match Options::parse_with(args, companions) {
+        Ok(options) => options,
+        Err(Stop::Help(help)) => {
+            let _ = help.print();
+            return ExitCode::SUCCESS;
+        }
+        Err(Stop::Mistake(text)) => {
+            let _ = writeln!(std::io::stderr(), "ottla serve: {text}\nTry 'ottla serve --help' for the options.");
+            return ExitCode::FAILURE;
+        }
+    };
+    let logging = loggers::start(if options.json_log { LogFormat::Json } else { LogFormat::Text }, || LogLines);
+    match logging.map_err(anyhow::Error::msg).and_then(|()| run(options, open_validator, read_topics)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "ottla serve: {}", one_line(&error));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(mut options: Options, open_validator: OpenValidator, read_topics: ReadTopics) -> anyhow::Result<()> {
+    let temporary = options.temporary_dir()?;
+    if let Some(count) = options.nodes {
+        StartupTopics::read(read_topics, options.topics.as_deref(), 1, Some(count))?;
+        return nodes::run(&options, count, temporary.as_ref().map(tempfile::TempDir::path));
+    }
+    let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
+    companions::take_from_file(&mut options.companions, &mut file)?;
+    let secured = options.secure.then(|| Secured::node(&options, &mut file.properties)).transpose()?;
+    let config = parse_config(&file.properties)?;
+    check_properties(&options, &file, &config)?;
+    let brokers = (!config.roles_are_given()).then_some(1);
+    let topics = StartupTopics::read(read_topics, options.topics.as_deref(), config.num_partitions, brokers)?;
+    if !options.expects_no_data() {
+        missing_disk::check_node(&config)?;
+    }
+    let start = remote_start(&options, &config);
+    if start.check()? && config.is_broker() {
+        // A file may make an empty node join a cluster that exists.
+        let is_alone =
+            ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].iter().all(|key| !file.properties.contains_key(*key));
+        start.try_store(&config.log_dirs, is_alone && matches!(MetaProperties::read(start.dir), Ok(None))).context("--remote")?;
+    }
+    let has_registry = companions::has_registry(&options.companions) || std::env::var_os(own_registry::ON_STDIN).is_some();
+    registry::prepare(open_validator, config.originals(), has_registry);
+    open_files::raise_limit();
+    let runtime = Workers::start().context("cannot start the runtime")?;
+    let result = runtime.block_on(serve(config, secured.as_ref(), &options, &topics));
+    // Work that still runs on the pool should end before its directory is deleted.
+    Workers::stop(runtime, LAST_WORK_PATIENCE);
+    drop(temporary);
+    result
+}
+
+fn remote_start<'a>(options: &'a Options, config: &'a BrokerConfig) -> remote::Start<'a> {
+    remote::Start { url: options.remote.as_deref(), properties: config.originals(), dir: &config.metadata_log_dir }
+}
+
+fn parse_config(properties: &BTreeMap<String, String>) -> anyhow::Result<BrokerConfig> {
+    BrokerConfig::from_properties(properties).map_err(|error| match advice::for_config(&error, properties) {
+        Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
+        None => error.into(),
+    })
+}
+
+/// Logs the warnings about valid properties, and refuses those that do not fit the data.
+fn check_properties(options: &Options, file: &PropertiesFile, config: &BrokerConfig) -> anyhow::Result<()> {
+    let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)) {
+        warn!("{warning}");
+    }
+    if let Some(advice) = advice::for_data_below_reference(&file.properties, &config.log_dirs) {
+        bail!(advice);
+    }
+    stays_secure::check_node(options, config)
+}
+
+fn take_line_of_parent(line: &[u8]) {
+    service_states::take_line(line);
+    own_registry::take_line(line);
+}
+
+/// Starts the node, with a progress bar on a terminal if it is wanted. Then prints that the node is
+/// ready, and waits for the signal to stop.
+async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Options, topics: &StartupTopics) -> anyhow::Result<()> {
+    let has_parent = options.until_stdin_ends && std::env::var_os(service_states::ON_STDIN).is_some();
+    let mut stop = if has_parent { StopSignals::with_lines(take_line_of_parent) } else { StopSignals::new(options.until_stdin_ends) }?;
+    let config = Arc::new(config);
+    let dirs = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
+    let progress = Arc::new(LoadProgress::default());
+    let bar = (!options.json_log).then(|| LoadBar::on_terminal(&progress));
+    let certificates = secured.map(Secured::path);
+    let before_ports = |config: &BrokerConfig, image: &MetadataImage| {
+        if !options.ephemeral {
+            missing_disk::note(config);
+        }
+        remote_start(options, config).note().map_err(|error| one_line(&error))?;
+        stays_secure::note_node(options, config, image, certificates.as_deref()).map_err(|error| one_line(&error))
+    };
+    let started = Server::start_until(Arc::clone(&config), SystemClock::shared(), progress, topics, before_ports, stop.received()).await;
+    let Ok(server) = started.map_err(advice::explained)? else {
+        info!("stopped before the node was ready");
+        return Ok(());
+    };
+    drop(bar);
+    // The services start first, because scripts take the node's line as the sign that all is ready.
+    let mut companions = Companions::default();
+    let host = Host {
+        bootstrap_servers: server.address(),
+        certificates: secured.map(|secured| &secured.directory),
+        properties: config.originals(),
+        json_log: options.json_log,
+    };
+    let starting = async {
+        server.wait_for_topics(topics).await?;
+        companions.start(&options.companions, host).await
+    };
+    let failure = tokio::select! {
+        biased;
+        started = starting => started.err(),
+        () = stop.received() => Some(anyhow!("stopped before the topics and services were ready")),
+    };
+    if let Some(failure) = failure {
+        companions.stop().await;
+        server.shutdown().await;
+        return Err(failure);
+    }
+    {
+        let mut out = std::io::stdout().lock();
+        // If nobody reads standard output, the node continues anyway.
+        let _ = writeln!(
+            out,
+            "ottla ready on {} (cluster {}, node {}, data in {dirs})",
+            server.address(),
+            server.cluster_id(),
+            server.node_id()
+        );
+        let _ = out.flush();
+    }
+    if let Some(secured) = secured {
+        secured.print_how_to_connect(server.address());
+    }
+    companions.print_ready();
+    // Programs that start Kafka in a container wait for one of these lines from Apache Kafka's
+    // releases.
+    let id = server.node_id();
+    info!("[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.");
+    info!("[KafkaRaftServer nodeId={id}] Kafka Server started (kafka.server.KafkaRaftServer)");
+    info!("[KafkaServer id={id}] started (kafka.server.KafkaServer)");
+    let failure = tokio::select! {
+        reason = server.failed() => Some(reason),
+        () = stop.received() => None,
+    };
+    info!("[BrokerServer id={id}] shutting down");
+    let shutdown = async {
+        companions.stop().await;
+        server.shutdown().await;
+    };
+    tokio::select! {
+        () = shutdown => info!("[BrokerServer id={id}] shut down completed"),
+        () = stop.interrupted() => bail!("interrupted again: stopped without a clean shutdown"),
+    }
+    match failure {
+        Some(reason) => bail!(reason),
+        None => Ok(()),
+    }
+}

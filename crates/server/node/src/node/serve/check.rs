@@ -1,0 +1,297 @@
+//! Finds out what a start would refuse and warn of, for `ottla check --config`.
+//!
+//! It calls the functions that a start calls, in the same order, and leaves out those that write.
+//! Their errors are its problems, and the warnings that they log are its warnings. Unlike a start it
+//! goes on after a problem as far as it can, so that an operator learns of several at once.
+//!
+//! Invariant: it changes no file and takes no lock, because another process may serve the node.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use anyhow::{Context, anyhow, bail};
+use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
+use ottla_control_plane::quorum::refusal::Refusal;
+use ottla_control_plane::quorum::{Quorum, StoredMetadata};
+use ottla_control_plane::schema_validation::registry;
+use ottla_control_plane::schema_validation::validator::OpenValidator;
+use ottla_data_plane::access::warn_of_inert_networks;
+use ottla_data_plane::schema_validation::warn_of_missing_registry;
+use ottla_log::internal::{StartCheck, StartFinding, is_in_use, needs_formatting};
+use ottla_log::metadata::config::directory_names;
+use ottla_log::metadata::image::{self, MetadataImage};
+use ottla_log::storage::log_dirs::{LogDirs, OpenError};
+use ottla_log::storage::meta_properties::MetaProperties;
+use ottla_replication::tier::is_tiered;
+use ottla_service::loggers::warnings_of;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::errors::one_line;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use tracing::warn;
+
+use super::command_line::{Options, Stop};
+use super::{advice, check_properties, parse_config, stays_secure};
+use crate::metrics::endpoint::Observed;
+use crate::net::endpoints;
+use crate::net::ports::host_and_port;
+use crate::node::parts::{NodeParts, format_options, log_dirs_options, metadata_only_dir};
+use crate::node::server::{check_config, open_listeners, tiering_config};
+use crate::node::start_error::StartError;
+use crate::node::{founding, missing_disk};
+
+/// How often the metadata log of a running node is read, because the node may remove a file meanwhile.
+const READ_ATTEMPTS: usize = 5;
+
+/// A part of the node that is checked.
+#[derive(Clone, Copy)]
+struct Area {
+    name: &'static str,
+    /// The next steps for a problem and for a warning whose text names none.
+    after_problem: &'static str,
+    after_warning: &'static str,
+}
+
+const SETTINGS: Area = Area {
+    name: "settings",
+    after_problem: "correct the properties, and check again",
+    after_warning: "make sure that nothing relies on this",
+};
+const DIRECTORIES: Area = Area {
+    name: "directories",
+    after_problem: "check node.id and log.dirs, and that the node's own disks are mounted",
+    after_warning: "mend or replace the disk first",
+};
+const METADATA: Area = Area {
+    name: "metadata",
+    after_problem: "leave the node on Apache Kafka while that is so",
+    after_warning: "make sure that nothing relies on this, or change it with kafka-configs",
+};
+const LISTENERS: Area = Area {
+    name: "listeners",
+    after_problem: "correct the listener's settings or files, and run this with the node's user and KAFKA_OPTS",
+    after_warning: "make sure that this is intended",
+};
+
+/// Checks the start of `ottla serve --config FILE` with these values of `--override`.
+pub fn check_start(file: &str, overrides: &[&str], open_validator: OpenValidator) -> StartCheck {
+    let mut check = Check::default();
+    check.node(file, overrides, open_validator);
+    check.found
+}
+
+#[derive(Default)]
+struct Check {
+    found: StartCheck,
+}
+
+impl Check {
+    fn node(&mut self, file: &str, overrides: &[&str], open_validator: OpenValidator) {
+        let Some((options, config)) = self.settings(file, overrides) else { return };
+        self.found.node_id = Some(config.node_id);
+        self.step(SETTINGS, || {
+            registry::check(open_validator, config.originals());
+            Ok(())
+        });
+        let clock: Arc<dyn Clock> = SystemClock::shared();
+        let is_valid = self
+            .step(SETTINGS, || check_config(&config).and_then(|()| tiering_config(&config).map(drop)).map_err(advice::explained))
+            .is_some();
+        let is_running = config.log_dirs.iter().chain(metadata_only_dir(&config)).any(|dir| is_in_use(dir).unwrap_or(false));
+        self.found.is_running = is_running;
+        let has_directories = is_valid && self.step(DIRECTORIES, || directories(&config, &clock)).is_some();
+
+        let mut startable = config.clone();
+        if is_running {
+            // The running node has its ports. On others the hosts can still be tried.
+            startable.listeners.iter_mut().for_each(|endpoint| endpoint.port = 0);
+        }
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime");
+        let Some(runtime) = self.step(LISTENERS, runtime) else { return };
+        let _inside = runtime.enter();
+        let configs = Arc::new(DynamicConfig::new(Arc::new(startable)));
+        let Some(parts) = self.step(LISTENERS, || Ok(NodeParts::new(Arc::clone(&configs), Arc::clone(&clock)))) else { return };
+        let stored = if has_directories { self.step(METADATA, || metadata(&options, &config, &parts, is_running)) } else { None };
+        self.step(LISTENERS, || runtime.block_on(listeners(&config, &parts, stored.as_ref(), is_running)).map_err(advice::explained));
+        if let Some(stored) = &stored {
+            self.step(DIRECTORIES, || no_directory_is_left_out(&config, &stored.image));
+            self.step(SETTINGS, || no_replica_is_abandoned(&config, &stored.image));
+            self.step(METADATA, || no_topic_is_refused(&config, &stored.image));
+        }
+    }
+
+    fn settings(&mut self, file: &str, overrides: &[&str]) -> Option<(Options, BrokerConfig)> {
+        let (options, mut file) = self.step(SETTINGS, || {
+            let words = std::iter::once(format!("--config={file}")).chain(overrides.iter().map(|text| format!("--override={text}")));
+            let options = Options::parse(words.map(OsString::from)).map_err(|stop| match stop {
+                Stop::Mistake(text) => anyhow!(text),
+                Stop::Help(help) => help.into(),
+            })?;
+            let file = options.properties(None)?;
+            Ok((options, file))
+        })?;
+        loop {
+            if let Some(config) = self.step(SETTINGS, || parse_config(&file.properties)) {
+                self.step(SETTINGS, || check_properties(&options, &file, &config));
+                return Some((options, config));
+            }
+            let refused = refused_setting(&self.found.findings.last()?.message, &file.properties)?;
+            file.properties.remove(&refused);
+        }
+    }
+
+    /// Runs a step of the start, and notes its warnings and its error.
+    fn step<T>(&mut self, area: Area, mut work: impl FnMut() -> anyhow::Result<T>) -> Option<T> {
+        let mut result = None;
+        for warning in warnings_of(&mut || result = Some(work())) {
+            self.add(area, false, warning);
+        }
+        result?.map_err(|error| self.add(area, true, one_line(&error))).ok()
+    }
+
+    fn add(&mut self, area: Area, is_problem: bool, text: String) {
+        let next_step = if is_problem { area.after_problem } else { area.after_warning };
+        // A message of the node has its own next step after a semicolon.
+        let message = if text.contains("; ") { text } else { format!("{}; {next_step}", text.trim_end_matches('.')) };
+        self.found.findings.push(StartFinding { area: area.name, is_problem, message });
+    }
+}
+
+/// Returns the setting that `message` refuses, if the rest of the node can be checked without it.
+fn refused_setting(message: &str, properties: &BTreeMap<String, String>) -> Option<String> {
+    let (name, _) = message.split_once('=')?;
+    (properties.contains_key(name) && !directory_names::CONFIGS.contains(&name)).then(|| name.to_owned())
+}
+
+/// The broker would start, but without its replicas of tiered topics.
+fn no_topic_is_refused(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+    match image.topics.iter().find(|topic| is_tiered(image, &topic.name)) {
+        Some(topic) if config.is_broker() && !config.can_tier() => {
+            let refusal = Refusal::TieredTopic { topic: topic.name.clone() };
+            bail!("{refusal}, so its replicas would be offline; set remote.log.storage.system.enable=true and the cluster's store")
+        }
+        _ => Ok(()),
+    }
+}
+
+fn directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<()> {
+    let format = format_options(config, clock);
+    if needs_formatting(&format).map_err(|error| advice::explained(error.into()))? {
+        missing_disk::check_node(config)?;
+        // A start does not refuse this, but it would not be the node that the operator means.
+        bail!(
+            "{} is not formatted, so a start would found a new, empty cluster; set log.dirs to the directories that have the node's data",
+            config.metadata_log_dir.display()
+        );
+    }
+    LogDirs::is_first_opening(&log_dirs_options(config, clock, Arc::default())).map_err(|error| advice::explained(error.into()))?;
+    let mut online = config.log_dirs.len();
+    for dir in &format.log_dirs {
+        let Err(error) = is_in_use(dir) else { continue };
+        if *dir == config.metadata_log_dir || online == 1 {
+            return Err(advice::explained(OpenError::Storage(error).into()));
+        }
+        online -= 1;
+        warn!("the log directory {} would be offline: {error}", dir.display());
+    }
+    Ok(())
+}
+
+/// Fails if the broker has registered a directory that may have replicas and is not in `log.dirs`.
+/// A start does not refuse this, because that is how a disk is given up, but it creates them empty.
+fn no_directory_is_left_out(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+    let Some(broker) = image.cluster.broker(config.node_id) else { return Ok(()) };
+    let mut present = Vec::new();
+    for dir in &config.log_dirs {
+        // An unreadable directory may be the missing one, and has its own warning.
+        let Ok(Some(properties)) = MetaProperties::read(dir) else { return Ok(()) };
+        present.push(properties.directory_id);
+    }
+    for id in broker.directories.iter() {
+        let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+        let is_there = |assigned: Uuid| assigned == *id || assigned == image::directory::UNASSIGNED;
+        if !present.contains(&Some(*id)) && partitions.any(|partition| partition.directory(config.node_id).is_some_and(is_there)) {
+            bail!(
+                "log.dirs lacks the node's directory with directory.id={id}, so a start would create its replicas again, without \
+                 records; add it, and give each --override that the node has"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the node has replicas and would no longer be a broker. A start does not refuse this,
+/// because the quorum may need the controller.
+fn no_replica_is_abandoned(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+    if !config.is_broker() && partitions.any(|partition| partition.replicas.contains(&config.node_id)) {
+        bail!("process.roles lacks broker, so the node's replicas would be offline; add the role, or run 'ottla cluster drain' first");
+    }
+    Ok(())
+}
+
+fn metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, is_running: bool) -> anyhow::Result<StoredMetadata> {
+    let quorum = parts.quorum_options(Random::from_entropy());
+    let mut stored = Quorum::read_beside(&quorum, &config.log_dirs);
+    for _ in 1..READ_ATTEMPTS {
+        if is_running && stored.is_err() {
+            stored = Quorum::read_beside(&quorum, &config.log_dirs);
+        }
+    }
+    let stored = stored.map_err(|error| advice::explained(error.into()))?;
+    // Without `--secure` and `--insecure` this only reads.
+    stays_secure::note_node(options, config, &stored.image, None)?;
+    parts.dynamic_config().update(&stored.image);
+    parts.dynamic_config().mention_all(&stored.image);
+    config.topic_policy.warn_of_idle_protection(&stored.image);
+    if config.is_broker() {
+        warn_of_missing_registry(&stored.image, config.originals());
+    }
+    if config.authorizer.is_some() {
+        warn_of_inert_networks(&stored.image, |_| true);
+    }
+    Ok(stored)
+}
+
+async fn listeners(config: &BrokerConfig, parts: &NodeParts, stored: Option<&StoredMetadata>, is_running: bool) -> Result<(), StartError> {
+    Observed::new(config).map_err(StartError::Config)?;
+    let is_of_listener = |address: &str| config.listeners.iter().any(|endpoint| address.ends_with(&format!(":{}", endpoint.port)));
+    let _metrics = match endpoints::open_metrics(config).await {
+        // The running node may have this port too.
+        Err(StartError::Listen { address, source }) if is_running && source.kind() == ErrorKind::AddrInUse && !is_of_listener(&address) => {
+            None
+        }
+        opened => Some(opened?),
+    };
+    let is_alone = stored.map_or_else(|| config.is_controller() && founding::other_controllers(config).is_none(), |it| it.is_alone);
+    let (_reserved, ports) = open_listeners(parts, is_alone, stored.map(|it| it.users.clone()).unwrap_or_default()).await?;
+    let Some(stored) = stored else { return Ok(()) };
+    parts.authentication().advise(config, &stored.image);
+    let current = parts.dynamic_config().current();
+    for endpoint in current.listeners.iter().filter(|endpoint| config.listeners.iter().all(|it| it.listener != endpoint.listener)) {
+        if let Err(error) = parts.authentication().gate(endpoint, &current).await {
+            warn!("listener {}, which kafka-configs has added, would stay closed: {error}", endpoint.listener);
+        }
+    }
+    // Port 0 is another port at every start.
+    if config.is_broker() && current.advertised_listeners.iter().all(|endpoint| endpoint.port != 0) {
+        warn_of_lost_addresses(config.node_id, &stored.image, &endpoints::advertised(&current, &ports).await.brokers);
+    }
+    Ok(())
+}
+
+/// Warns of addresses that the broker has registered and would not advertise any more. That reveals
+/// a wrong file, or an `--override` of the running node that the operator has forgotten.
+fn warn_of_lost_addresses(node_id: i32, image: &MetadataImage, advertised: &[image::Endpoint]) {
+    for known in image.cluster.broker(node_id).into_iter().flat_map(|broker| &broker.listeners) {
+        if !advertised.contains(known) {
+            let (name, address) = (&known.name, host_and_port(&known.host, known.port));
+            warn!(
+                "clients know listener {name} at {address}, and it would have another address or protocol; check listeners and \
+                 advertised.listeners, and give each --override that the node has"
+            );
+        }
+    }
+}

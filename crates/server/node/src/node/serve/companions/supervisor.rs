@@ -1,0 +1,236 @@
+//! Keeps the process of one service running: starts it, asks whether it answers, starts it again after
+//! growing pauses, and stops it.
+//!
+//! Invariant: no wait for the process is without a limit, so it cannot hold up the node's stop.
+
+use std::collections::BTreeMap;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use ottla_service::companion::messages::{Order, Report};
+use ottla_service::companion::{Ready, Surroundings, child};
+use ottla_service::loggers::{LogFormat, loggers};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::internal::Backoff;
+use ottla_wire::internal::service_report::State;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
+use tracing::{error, info, warn};
+
+use super::STOP_PATIENCE;
+use crate::service_states;
+
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
+/// After a process has served for so long, the pauses begin again.
+const STEADY_AFTER: Duration = Duration::from_secs(60);
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// Pings are counted and not timed, because the node may have been frozen together with the service.
+const SILENT_AFTER_PINGS: u32 = 3;
+const KILL_AFTER_PINGS: u32 = 30;
+/// How long a process may take to confirm that it stops, and to go after it was killed.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(3);
+/// A signal for the whole process group reaches the node within this time.
+const SIGNAL_PATIENCE: Duration = Duration::from_secs(1);
+
+type Levels = watch::Receiver<BTreeMap<String, Option<String>>>;
+
+struct Process {
+    child: Child,
+    orders: mpsc::UnboundedSender<Order>,
+    reports: Lines<BufReader<tokio::net::unix::OwnedReadHalf>>,
+    /// Writes the orders, for which a frozen process may have no room.
+    _writer: JoinSet<()>,
+}
+
+impl Process {
+    fn start(name: &str, format: LogFormat) -> std::io::Result<Process> {
+        let (command, socket) = child::command(name, format)?;
+        socket.set_nonblocking(true)?;
+        let (reader, mut writer) = UnixStream::from_std(socket)?.into_split();
+        let child = Command::from(command).kill_on_drop(true).spawn()?;
+        let ((orders, mut waiting), mut writing) = (mpsc::unbounded_channel::<Order>(), JoinSet::new());
+        writing.spawn(async move {
+            while let Some(order) = waiting.recv().await {
+                let _ = writer.write_all(order.to_line().as_bytes()).await;
+            }
+        });
+        Ok(Process { child, orders, reports: BufReader::new(reader).lines(), _writer: writing })
+    }
+
+    fn tell(&self, order: Order) {
+        let _ = self.orders.send(order);
+    }
+
+    /// Returns `None` when the process has ended.
+    async fn report(&mut self) -> Option<Report> {
+        Report::from_line(&self.reports.next_line().await.ok()??)
+    }
+
+    /// Returns how the process has ended, or `None` if it had to be killed.
+    async fn end(&mut self, by: Instant) -> Option<ExitStatus> {
+        let status = timeout_at(by, self.child.wait()).await.ok().and_then(Result::ok);
+        if status.is_none() {
+            let _ = timeout(ANSWER_PATIENCE, self.child.kill()).await;
+        }
+        status
+    }
+
+    /// Returns whether the process has ended by itself.
+    async fn stop(&mut self, by: Instant) -> bool {
+        if let Some(id) = self.child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            // A process that was only suspended can still save its work.
+            let _ = kill_process(id, Signal::CONT);
+        }
+        self.tell(Order::Stop);
+        let answers = timeout(ANSWER_PATIENCE, self.report()).await.is_ok();
+        self.end(if answers { by } else { Instant::now() }).await.is_some()
+    }
+}
+
+fn describe(status: Option<ExitStatus>) -> String {
+    match status.map(|status| (status, status.signal())) {
+        Some((_, Some(signal))) if signal == Signal::KILL.as_raw() => "it was killed, perhaps because memory was short".to_owned(),
+        Some((status, _)) => format!("it has ended with {status}"),
+        None => "it has closed its socket to the node".to_owned(),
+    }
+}
+
+pub(super) struct Supervisor {
+    name: &'static str,
+    format: LogFormat,
+    process: Option<Process>,
+    /// When the process became ready.
+    ready_at: Option<Instant>,
+    /// Set until the first start has succeeded or failed.
+    first: Option<oneshot::Sender<Result<Ready, String>>>,
+}
+
+impl Supervisor {
+    pub(super) fn new(name: &'static str, format: LogFormat) -> Supervisor {
+        Supervisor { name, format, process: None, ready_at: None, first: None }
+    }
+
+    /// The service starts when it has its surroundings. If that fails, it is not tried again.
+    pub(super) async fn run(
+        mut self,
+        surroundings: oneshot::Receiver<Surroundings>,
+        first: oneshot::Sender<Result<Ready, String>>,
+        stop: oneshot::Receiver<Instant>,
+    ) {
+        (self.first, self.process) = (Some(first), Process::start(self.name, self.format).ok());
+        let keeping = async {
+            if let Ok(surroundings) = surroundings.await {
+                self.keep(surroundings).await;
+            }
+            std::future::pending().await
+        };
+        let by = tokio::select! {
+            biased;
+            by = stop => by.unwrap_or_else(|_| Instant::now()),
+            by = keeping => by,
+        };
+        if let Some(process) = &mut self.process
+            && !process.stop(by).await
+        {
+            warn!("killed the service {}, because it did not stop in time", self.name);
+        }
+    }
+
+    async fn keep(&mut self, mut surroundings: Surroundings) {
+        let (name, mut failures) = (self.name, 0);
+        loop {
+            let cause = self.attend(&mut surroundings).await;
+            self.process = None;
+            if let Some(first) = self.first.take() {
+                return drop(first.send(Err(cause)));
+            }
+            if self.ready_at.take().is_some_and(|at| at.elapsed() > STEADY_AFTER) {
+                failures = 0;
+            }
+            let pause = PAUSES.exact(failures);
+            error!("the service {name} has stopped, and starts again in {} ms: {cause}", pause.as_millis());
+            service_states::note_end(name, SystemClock::shared().now_ms(), cause);
+            sleep(pause).await;
+            failures += 1;
+        }
+    }
+
+    /// Runs one process to its end, and returns the cause of that.
+    async fn attend(&mut self, surroundings: &mut Surroundings) -> String {
+        let name = self.name;
+        let process = match self.process.take().map_or_else(|| Process::start(name, self.format), Ok) {
+            Ok(process) => self.process.insert(process),
+            Err(error) => return format!("cannot start its process: {error}"),
+        };
+        let mut levels: Levels = loggers().changes();
+        process.tell(Order::Levels(levels.borrow_and_update().clone()));
+        process.tell(Order::Start(Box::new(surroundings.clone())));
+        let (mut pings, mut unanswered, mut failure) = (interval(PING_INTERVAL), 0, None);
+        pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let report = tokio::select! {
+                biased;
+                report = process.report() => report,
+                Ok(()) = levels.changed() => {
+                    process.tell(Order::Levels(levels.borrow_and_update().clone()));
+                    continue;
+                }
+                _ = pings.tick() => {
+                    if unanswered == KILL_AFTER_PINGS {
+                        process.end(Instant::now()).await;
+                        return format!("it did not answer for {} s, so the node has killed it", (PING_INTERVAL * unanswered).as_secs());
+                    }
+                    if unanswered == SILENT_AFTER_PINGS && self.ready_at.is_some() {
+                        warn!("the service {name} does not answer");
+                        service_states::note(name, State::Silent);
+                    }
+                    unanswered += 1;
+                    process.tell(Order::Ping);
+                    continue;
+                }
+            };
+            if std::mem::take(&mut unanswered) > SILENT_AFTER_PINGS && report.is_some() && self.ready_at.is_some() {
+                info!("the service {name} answers again");
+                service_states::note(name, State::Running);
+            }
+            match report {
+                Some(Report::Alive(used)) => used.iter().for_each(|logger| loggers().see(logger)),
+                Some(Report::Ready(ready)) => {
+                    keep_address(surroundings, &ready);
+                    self.ready_at = Some(Instant::now());
+                    service_states::note(name, State::Running);
+                    process.tell(Order::Ping);
+                    match self.first.take() {
+                        Some(first) => drop(first.send(Ok(ready))),
+                        None => info!("the service {name} is ready again on {}", ready.url),
+                    }
+                }
+                Some(Report::Signalled) => {
+                    sleep(SIGNAL_PATIENCE).await;
+                    process.stop(Instant::now() + STOP_PATIENCE).await;
+                    return "a signal has asked it to".to_owned();
+                }
+                Some(Report::Failed(reason)) => failure = Some(reason),
+                None => {
+                    let status = process.end(Instant::now() + ANSWER_PATIENCE).await;
+                    return failure.unwrap_or_else(|| describe(status));
+                }
+            }
+        }
+    }
+}
+
+/// Lets the next process have the port and the link of this one.
+fn keep_address(surroundings: &mut Surroundings, ready: &Ready) {
+    let is_own = ["listeners", "port"].iter().all(|key| !surroundings.properties.contains_key(*key));
+    if let Some((host, (_, port))) = surroundings.listen.strip_suffix(":0").zip(ready.url.rsplit_once(':')).filter(|_| is_own) {
+        surroundings.listen = format!("{host}:{port}");
+    }
+    surroundings.token.clone_from(&ready.token);
+}

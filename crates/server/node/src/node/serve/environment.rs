@@ -1,0 +1,65 @@
+//! Recognises the environment variables with which container images of Kafka set a broker's
+//! properties. `ottla serve` does not read these variables, and warns about them, because otherwise
+//! it would be hard to find out why a broker listens at another address than expected.
+//!
+//! The names are those of the images `apache/kafka` and `confluentinc/cp-kafka` (`KAFKA_LOG_DIRS`
+//! means `log.dirs`) and `bitnami/kafka` (`KAFKA_CFG_LOG_DIRS`).
+
+use ottla_log::metadata::config::container::IN_CONTAINER;
+use ottla_log::metadata::config::variables;
+use ottla_wire::internal::SharedSort;
+
+/// Returns a warning if any of these variables sets a property in such an image, unless this is our
+/// image, whose properties have them all.
+pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String> {
+    let names: Vec<String> = names.into_iter().collect();
+    if names.iter().any(|name| name == IN_CONTAINER) {
+        return None;
+    }
+    let mut unread: Vec<(String, Option<String>)> = names
+        .into_iter()
+        .filter_map(|name| match name.as_str() {
+            known if variables::CLUSTER_ID.contains(&known) => Some((name, None)),
+            _ => property(&name).map(|property| (name, Some(property))),
+        })
+        .collect();
+    unread.shared_sort();
+    let names: Vec<&str> = unread.iter().map(|(name, _)| name.as_str()).collect();
+    let instead = match unread.iter().find_map(|(_, property)| property.as_ref()) {
+        Some(property) => format!("--override {property}=VALUE or --config FILE"),
+        None if unread.is_empty() => return None,
+        None => "kafka-storage format --cluster-id ID".to_owned(),
+    };
+    Some(format!("ottla serve does not read the environment for {}; use {instead}", names.join(", ")))
+}
+
+/// Returns the property that an image sets from this variable.
+fn property(variable: &str) -> Option<String> {
+    variables::property(variable).filter(|name| variables::is_known(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn warned(names: &[&str]) -> Option<String> {
+        warning(names.iter().map(|name| (*name).to_owned()))
+    }
+
+    #[test]
+    fn what_images_read_is_named_with_what_to_use_instead() {
+        assert_eq!(
+            warned(&["PATH", "KAFKA_LISTENERS", "KAFKA_CFG_NODE_ID", "CLUSTER_ID"]).as_deref(),
+            Some(
+                "ottla serve does not read the environment for CLUSTER_ID, KAFKA_CFG_NODE_ID, KAFKA_LISTENERS; use \
+                 --override node.id=VALUE or --config FILE"
+            )
+        );
+        assert!(warned(&["CLUSTER_ID"]).is_some_and(|text| text.ends_with("use kafka-storage format --cluster-id ID")));
+    }
+
+    #[test]
+    fn other_variables_are_no_matter() {
+        assert_eq!(warned(&["HOME", "KAFKA_LOG", "KAFKA_HEAP_OPTS", "KAFKA_BOOTSTRAP_SERVERS", "KAFKA_CLI_COMPAT", "LISTENERS"]), None);
+    }
+}

@@ -1,0 +1,348 @@
+//! `ottla serve --nodes 3`: a whole cluster on this machine. Each node is a process of its own with
+//! a properties file of its own, so that it can be killed and started again as in production.
+//!
+//! The nodes are both brokers and controllers. Their ports may change from start to start, so the
+//! voters stand in the properties (`controller.quorum.voters`) and not in the metadata log.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use ottla_control_plane::config::schema_validation::URL;
+use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
+use ottla_log::storage::meta_properties::MetaProperties;
+use ottla_service::signals::StopSignals;
+use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::service_report;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::AsyncWriteExt;
+use tokio::process::ChildStdin;
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+
+use super::command_line::{MAX_NODES, Options};
+use super::companions::{Companions, Host, has_registry};
+use super::secure::{Secured, node_security};
+use super::{own_registry, remote, stays_secure};
+use crate::node::missing_disk;
+use crate::service_states;
+
+/// How long a node may take to end before the next one is asked to.
+const STOP_PATIENCE: Duration = Duration::from_secs(30);
+
+/// A node of the cluster before its process runs.
+struct PlannedNode {
+    id: u16,
+    client_port: u16,
+    controller_port: u16,
+    /// Holds the node's properties file and its data.
+    folder: PathBuf,
+}
+
+impl PlannedNode {
+    fn properties_file(&self) -> PathBuf {
+        self.folder.join("server.properties")
+    }
+
+    fn data(&self) -> PathBuf {
+        self.folder.join("data")
+    }
+}
+
+/// What happens to a node's process.
+enum Event {
+    /// The line that it prints when clients can connect.
+    Ready {
+        id: u16,
+        line: String,
+    },
+    Ended {
+        id: u16,
+        status: ExitStatus,
+    },
+}
+
+/// Runs a cluster of `count` nodes until a signal comes or the last node has ended.
+pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> anyhow::Result<()> {
+    let dir = options.cluster_dir(temporary)?;
+    let found = existing_nodes(&dir)?;
+    if found != 0 && found != count {
+        bail!("{} holds a cluster of {found} nodes: start it with --nodes {found}, or a new one with --data DIR", dir.display());
+    }
+    let data: Vec<PathBuf> = (1..=count).map(|id| dir.join(format!("node-{id}/data"))).collect();
+    if !options.expects_no_data() {
+        missing_disk::check(&data, missing_disk::ON_PURPOSE)?;
+    }
+    std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let lock = File::create(dir.join(".lock")).with_context(|| format!("cannot write in {}", dir.display()))?;
+    if lock.try_lock().is_err() {
+        bail!("the cluster in {} runs already", dir.display());
+    }
+    let (host, first_port) = options.cluster_address()?;
+    let ports = if first_port == 0 { free_ports(&host, count * 2)? } else { (first_port..).take(usize::from(count) * 2).collect() };
+    let (client_ports, controller_ports) = ports.split_at(usize::from(count));
+    let nodes: Vec<PlannedNode> = (1..=count)
+        .zip(client_ports.iter().zip(controller_ports))
+        .map(|(id, (&client_port, &controller_port))| PlannedNode {
+            id,
+            client_port,
+            controller_port,
+            folder: dir.join(format!("node-{id}")),
+        })
+        .collect();
+    nodes.iter().try_for_each(|node| stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file()))?;
+    let tiering = prepare_remote(options, &dir, &data, found == 0)?;
+    let secured = options.secure.then(|| Secured::cluster(options, &dir, &host, &data)).transpose()?;
+    let security = secured.as_ref().map(|secured| node_security(options, &secured.directory));
+    format(&nodes)?;
+    for node in &nodes {
+        stays_secure::note(options, &node.data(), secured.as_ref().map(Secured::path).as_deref())?;
+        let lines = node_properties(node, &nodes, options.listener_name(), &host)
+            .into_iter()
+            .map(|(key, value)| (key.to_owned(), value))
+            .chain(tiering.clone())
+            .map(|(key, value)| format!("{key}={}\n", value.replace('\\', r"\\")));
+        let text: String = lines.chain(security.clone()).collect();
+        std::fs::write(node.properties_file(), text).with_context(|| format!("cannot write {}", node.properties_file().display()))?;
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+    runtime.block_on(supervise(options, &nodes, &dir, secured.as_ref()))
+}
+
+/// Checks the store once for all nodes, and returns what `--remote` adds to their files.
+fn prepare_remote(options: &Options, dir: &Path, data: &[PathBuf], is_new: bool) -> anyhow::Result<BTreeMap<String, String>> {
+    let (url, mut added) = (options.remote.as_deref(), BTreeMap::new());
+    if let Some(url) = url {
+        remote::add_properties(url, &mut added);
+    }
+    let mut properties = added.clone();
+    properties.extend(options.overridden());
+    let start = remote::Start { url, properties: &properties, dir };
+    if start.check()? {
+        // The settings of the store may refer to secrets in files or variables.
+        let mut of_store = properties.clone();
+        of_store.retain(|key, _| key.starts_with("rsm.config.") || key.starts_with("config.providers"));
+        let resolved = super::parse_config(&of_store)?;
+        remote::Start { properties: resolved.originals(), ..start }.try_store(data, is_new).context("--remote")?;
+    }
+    start.note()?;
+    Ok(added)
+}
+
+/// Starts the processes, says when all are ready, and stops them in turn.
+async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured: Option<&Secured>) -> anyhow::Result<()> {
+    let mut stop = StopSignals::new(options.until_stdin_ends)?;
+    let (events, mut happened) = mpsc::unbounded_channel();
+    let mut running = BTreeMap::new();
+    for node in nodes {
+        running.insert(node.id, start(options, node, &events)?);
+    }
+    let mut addresses = BTreeMap::new();
+    let mut companions = Companions::default();
+    let result = loop {
+        tokio::select! {
+            event = happened.recv() => match event {
+                Some(Event::Ready { id, line }) => {
+                    addresses.insert(id, line.split(' ').nth(3).unwrap_or_default().to_owned());
+                    if addresses.len() == nodes.len() {
+                        let all = addresses.values().map(String::as_str).collect::<Vec<_>>().join(",");
+                        let (certificates, properties) = (secured.map(|secured| &secured.directory), &options.overridden());
+                        let host = Host { bootstrap_servers: &all, certificates, properties, json_log: options.json_log };
+                        let starting = companions.start(&options.companions, host);
+                        tokio::select! {
+                            biased;
+                            started = starting => if started.is_err() { break started },
+                            () = stop.received() => break Ok(()),
+                        }
+                        if let Err(error) = share_registry(options, nodes) {
+                            break Err(error);
+                        }
+                        let _ = writeln!(std::io::stdout(), "ottla ready on {all} ({} nodes, data in {})", nodes.len(), dir.display());
+                        if let Some(secured) = secured {
+                            secured.print_how_to_connect(&all);
+                        }
+                        companions.print_ready();
+                    }
+                }
+                Some(Event::Ended { id, status }) => {
+                    running.remove(&id);
+                    // The other nodes may be waiting for this one to create their topics.
+                    if options.topics.is_some() && !addresses.contains_key(&id) {
+                        break Err(anyhow::anyhow!("node {id} failed to start ({status})"));
+                    }
+                    let node = &nodes[usize::from(id) - 1];
+                    let file = shell_word(&node.properties_file().to_string_lossy());
+                    let again = format!("start it again with: ottla serve --config {file}");
+                    let _ = writeln!(std::io::stderr(), "node {id} has ended ({status}); {again}");
+                    if running.is_empty() {
+                        bail!("all nodes have ended");
+                    }
+                }
+                None => bail!("all nodes have ended"),
+            },
+            () = stop.received() => break Ok(()),
+        }
+    };
+    companions.stop().await;
+    stop_in_turn(running, &mut happened).await;
+    result
+}
+
+/// Lets the nodes validate schemas against the cluster's own registry, unless the user names another.
+fn share_registry(options: &Options, nodes: &[PlannedNode]) -> anyhow::Result<()> {
+    if options.overrides(URL) {
+        return Ok(());
+    }
+    service_states::repeat();
+    let add = |file: PathBuf| own_registry::add_to_file(&file).with_context(|| format!("cannot write {}", file.display()));
+    nodes.iter().map(PlannedNode::properties_file).try_for_each(add)
+}
+
+/// Stops one node after the other, so that each can hand its partitions on.
+async fn stop_in_turn(mut running: BTreeMap<u16, Pid>, happened: &mut UnboundedReceiver<Event>) {
+    while let Some((id, pid)) = running.pop_last() {
+        let _ = kill_process(pid, Signal::TERM);
+        let ends = async {
+            while let Some(event) = happened.recv().await {
+                if let Event::Ended { id: ended, .. } = event {
+                    running.remove(&ended);
+                    if ended == id {
+                        break;
+                    }
+                }
+            }
+        };
+        if tokio::time::timeout(STOP_PATIENCE, ends).await.is_err() {
+            let _ = kill_process(pid, Signal::KILL);
+        }
+    }
+}
+
+/// Starts a node's process in a process group of its own, because Ctrl-C would stop all nodes at
+/// once otherwise. It ends with this process, whose end closes its standard input.
+fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>) -> anyhow::Result<Pid> {
+    let program = ottla_wire::internal::process::program().context("cannot find this program")?;
+    let mut command = Command::new(program);
+    command.arg("serve").arg("--config").arg(node.properties_file()).arg("--until-stdin-ends").args(options.words_for_nodes());
+    if let Some(topics) = &options.topics {
+        command.arg("--topics").arg(topics);
+    }
+    command.env(service_states::ON_STDIN, "1");
+    if has_registry(&options.companions) {
+        command.env(own_registry::ON_STDIN, "1");
+    }
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+    let mut child = command.spawn().with_context(|| format!("cannot start node {}", node.id))?;
+    let pid = Pid::from_child(&child);
+    let id_file = node.folder.join("process-id");
+    std::fs::write(&id_file, format!("{}\n", child.id())).with_context(|| format!("cannot write {}", id_file.display()))?;
+    let prefix = if options.json_log { String::new() } else { format!("node {} | ", node.id) };
+    if let Some(errors) = child.stderr.take() {
+        thread::spawn(move || copy_lines(errors, &prefix));
+    }
+    if let Some(input) = child.stdin.take() {
+        tokio::spawn(tell_of_services(ChildStdin::from_std(input)?));
+    }
+    let (id, events) = (node.id, events.clone());
+    thread::spawn(move || follow(id, child, &events));
+    Ok(pid)
+}
+
+/// Keeps a node's standard input open for as long as this process lives, and writes the states of the
+/// services to it, and how to reach the registry.
+async fn tell_of_services(mut input: ChildStdin) {
+    let mut states = service_states::subscribe();
+    while states.changed().await.is_ok() {
+        let lines = service_report::to_json(&states.borrow_and_update()) + "\n" + &own_registry::line().unwrap_or_default();
+        let _ = input.write_all(lines.as_bytes()).await;
+    }
+}
+
+/// Reports the node's line and its end.
+fn follow(id: u16, mut child: Child, events: &UnboundedSender<Event>) {
+    if let Some(out) = child.stdout.take() {
+        for line in BufReader::new(out).lines().map_while(Result::ok) {
+            let _ = events.send(Event::Ready { id, line });
+        }
+    }
+    if let Ok(status) = child.wait() {
+        let _ = events.send(Event::Ended { id, status });
+    }
+}
+
+fn copy_lines(from: impl Read, prefix: &str) {
+    for line in BufReader::new(from).lines().map_while(Result::ok) {
+        let _ = writeln!(std::io::stderr(), "{prefix}{line}");
+    }
+}
+
+/// Returns how many nodes an earlier start left in `dir`.
+fn existing_nodes(dir: &Path) -> anyhow::Result<u16> {
+    let data = |id: u16| dir.join(format!("node-{id}/data"));
+    let count = (1..=MAX_NODES).rfind(|&id| data(id).exists()).unwrap_or(0);
+    // It would be formatted for another cluster, and two such nodes would elect a leader.
+    if let Some(lost) = (1..count).map(data).find(|data| !data.exists()) {
+        let (lost, dir) = (lost.display(), dir.display());
+        bail!("{lost} is missing, but other nodes have data: put it back, or delete {dir} to start a new cluster");
+    }
+    if count == 0 && MetaProperties::read(dir)?.is_some() {
+        bail!("{} holds the data of a single node: start it without --nodes, or a cluster elsewhere with --data DIR", dir.display());
+    }
+    Ok(count)
+}
+
+/// Formats the directories of a new cluster. `controller.quorum.voters` has its voters.
+fn format(nodes: &[PlannedNode]) -> anyhow::Result<()> {
+    let mut random = Random::from_entropy();
+    let cluster_id = Uuid::random(&mut random).to_string();
+    for node in nodes.iter().filter(|node| !node.data().exists()) {
+        let formatting = Formatting {
+            cluster_id: cluster_id.clone(),
+            node_id: node.id.into(),
+            bootstrap: bootstrap_records(),
+            kraft_version: 0,
+            voters: None,
+            now_ms: ottla_wire::common::clock::SystemClock::shared().now_ms(),
+        };
+        formatting.write(&[NewDirectory { path: node.data(), id: Uuid::random(&mut random), is_metadata: true }])?;
+    }
+    Ok(())
+}
+
+fn node_properties(node: &PlannedNode, nodes: &[PlannedNode], listener: &str, host: &str) -> Vec<(&'static str, String)> {
+    let voters: Vec<String> = nodes.iter().map(|node| format!("{}@{host}:{}", node.id, node.controller_port)).collect();
+    let replicas = nodes.len().min(3).to_string();
+    let in_sync = if nodes.len() > 2 { "2" } else { "1" };
+    vec![
+        ("process.roles", "broker,controller".to_owned()),
+        ("node.id", node.id.to_string()),
+        ("controller.quorum.voters", voters.join(",")),
+        ("listeners", format!("{listener}://{host}:{},CONTROLLER://{host}:{}", node.client_port, node.controller_port)),
+        ("controller.listener.names", "CONTROLLER".to_owned()),
+        ("inter.broker.listener.name", listener.to_owned()),
+        ("log.dirs", node.data().display().to_string()),
+        ("default.replication.factor", replicas.clone()),
+        ("min.insync.replicas", in_sync.to_owned()),
+        ("offsets.topic.replication.factor", replicas.clone()),
+        ("transaction.state.log.replication.factor", replicas.clone()),
+        ("transaction.state.log.min.isr", in_sync.to_owned()),
+        ("share.coordinator.state.topic.replication.factor", replicas),
+        ("share.coordinator.state.topic.min.isr", in_sync.to_owned()),
+        ("group.initial.rebalance.delay.ms", "0".to_owned()),
+    ]
+}
+
+/// Returns ports that are free now. All are open at the same time, so they differ.
+fn free_ports(host: &str, count: u16) -> anyhow::Result<Vec<u16>> {
+    let open = || TcpListener::bind((host, 0)).with_context(|| format!("cannot listen on {host}"));
+    let listeners: Vec<TcpListener> = (0..count).map(|_| open()).collect::<Result<_, _>>()?;
+    listeners.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
+}

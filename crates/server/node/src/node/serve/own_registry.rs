@@ -1,0 +1,59 @@
+//! Tells nodes how to reach the registry of `--with schema-registry`, so that they can validate
+//! schemas. Under `--nodes` the parent sends each node the settings as a line on its standard input.
+
+use std::collections::BTreeMap;
+use std::fs::{File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::OnceLock;
+
+use ottla_control_plane::config::schema_validation::URL;
+use ottla_control_plane::schema_validation::registry;
+use ottla_service::companion::Security;
+use ottla_wire::common::properties;
+
+/// The name of the service.
+pub(super) const SERVICE: &str = "schema-registry";
+/// The variable that tells a node that the line will come.
+pub(super) const ON_STDIN: &str = "OTTLA_REGISTRY_ON_STDIN";
+/// Stands for the ends of lines in that line, and begins it.
+const SEPARATOR: &str = "\0";
+
+/// The settings, as the text of a properties file.
+static SETTINGS: OnceLock<String> = OnceLock::new();
+
+/// Notes that the registry is ready. Like the services, a node acts as the administrator there.
+pub(super) fn announce(url: String, security: Option<&Security>) {
+    let mut settings = BTreeMap::from([(URL.to_owned(), url)]);
+    if let Some(Security { client, user, password, .. }) = security {
+        let trust = client.iter().filter(|(name, _)| name.starts_with("ssl.truststore."));
+        settings.extend(trust.map(|(name, value)| (format!("confluent.{name}"), value.clone())));
+        settings.insert("confluent.basic.auth.user.info".to_owned(), format!("{user}:{}", password.expose()));
+    }
+    registry::use_own(&settings);
+    let line = |(name, value): (&String, &String)| format!("{name}={}\n", value.replace('\\', r"\\").replace('\n', r"\n"));
+    SETTINGS.get_or_init(|| settings.iter().map(line).collect());
+}
+
+/// Returns the line for a node, once the registry is ready.
+pub(super) fn line() -> Option<String> {
+    SETTINGS.get().map(|text| format!("{SEPARATOR}{}\n", text.replace('\n', SEPARATOR)))
+}
+
+/// Takes a line of the standard input, and ignores any other than that of [`line`].
+pub(super) fn take_line(line: &[u8]) {
+    let text = str::from_utf8(line).ok().and_then(|line| line.strip_prefix(SEPARATOR));
+    if let Some(settings) = text.and_then(|text| properties::parse(&text.replace(SEPARATOR, "\n")).ok()) {
+        registry::use_own(&settings);
+    }
+}
+
+/// Adds the settings to a node's properties file, for a user who starts that node again.
+pub(super) fn add_to_file(path: &Path) -> io::Result<()> {
+    let Some(text) = SETTINGS.get() else { return Ok(()) };
+    let mut file = File::options().append(true).open(path)?;
+    // They may have a password.
+    file.set_permissions(Permissions::from_mode(0o600))?;
+    file.write_all(text.as_bytes())
+}

@@ -1,0 +1,127 @@
+//! `ottla serve --remote URL`: the properties for which it stands, and the checks of a start.
+//!
+//! The first start tries the store, and leaves the URL in a file that Apache Kafka ignores. A later
+//! start must name the same store, but does not wait for it, so that its outage stops no node.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use ottla_log::storage::fs;
+use ottla_object_storage::Bucket;
+use ottla_tiered_storage::{AIVEN_CLASS, RemoteStorage, marker};
+use ottla_wire::common::inert::shell_word;
+
+const MARK: &str = "served-with-remote";
+const ENABLE: &str = "remote.log.storage.system.enable";
+const CLASS: &str = "remote.log.storage.manager.class.name";
+const URL: &str = "rsm.config.storage.url";
+
+/// A file may set these otherwise. Without the interval, a quiet partition would upload nothing for
+/// a week.
+const DEFAULTS: [(&str, &str); 3] =
+    [("log.remote.storage.enable", "true"), ("remote.backup.enable", "true"), ("log.remote.upload.interval.ms", "600000")];
+
+type Properties = BTreeMap<String, String>;
+
+/// Makes the name of a directory absolute, so that it means the same to every later start.
+pub(super) fn absolute(url: &str) -> String {
+    Bucket::from_url(url).ok().map(|bucket| bucket.to_string()).filter(|name| name.starts_with('/')).unwrap_or_else(|| url.to_owned())
+}
+
+pub(super) fn add_properties(url: &str, properties: &mut Properties) {
+    properties.extend([(ENABLE, "true"), (URL, url)].map(|(key, value)| (key.to_owned(), value.to_owned())));
+    for (key, value) in DEFAULTS {
+        properties.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+    }
+}
+
+/// A start of a node, or of all nodes of `--nodes`.
+pub(super) struct Start<'a> {
+    /// The value of `--remote`.
+    pub(super) url: Option<&'a str>,
+    pub(super) properties: &'a Properties,
+    /// The directory for the mark.
+    pub(super) dir: &'a Path,
+}
+
+impl Start<'_> {
+    /// Refuses a start with no store or another one than before. Returns whether it is the first
+    /// one with a store.
+    pub(super) fn check(&self) -> anyhow::Result<bool> {
+        if let Some(url) = self.url {
+            let needed = [(ENABLE, "true"), (URL, url), (CLASS, AIVEN_CLASS), ("remote.log.storage.manager.impl.prefix", "rsm.config.")];
+            if let Some((key, _)) = needed.iter().find(|(key, value)| self.properties.get(*key).is_some_and(|given| given.trim() != *value))
+            {
+                bail!("--remote would have no effect with this value of {key}: remove one of the two");
+            }
+        }
+        let mark = self.dir.join(MARK);
+        if !mark.exists() {
+            return Ok(self.url.is_some());
+        }
+        let before = std::fs::read_to_string(&mark).with_context(|| format!("cannot read {}", mark.display()))?;
+        let again = format!("start it with --remote {}", shell_word(before.trim_end()));
+        let dir = self.dir.display();
+        match self.url {
+            Some(url) if place(url) != place(before.trim_end()) => {
+                bail!("{dir} keeps its records in another store: {again}, or, if the new store has all objects, delete {}", mark.display())
+            }
+            None if !self.properties.contains_key(ENABLE) => {
+                bail!("{dir} uses a store: {again}, or do without tiered topics and backups with --override {ENABLE}=false")
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Finds a wrong address, login or right, and a new cluster on the objects of another one.
+    pub(super) fn try_store(&self, log_dirs: &[PathBuf], is_new_cluster: bool) -> anyhow::Result<()> {
+        let settings = self.properties.iter().filter_map(|(key, value)| Some((key.strip_prefix("rsm.config.")?.to_owned(), value.clone())));
+        let storage = RemoteStorage::from_config(AIVEN_CLASS, &settings.collect())?;
+        let (bucket, url) = (storage.bucket(), self.url.unwrap_or_default());
+        let is_directory = url.starts_with('/');
+        if is_directory {
+            if let Some(data) = log_dirs.iter().find(|dir| std::path::absolute(dir).is_ok_and(|dir| Path::new(url).starts_with(dir))) {
+                bail!("{url} is inside the data directory {}: choose a directory outside it", data.display());
+            }
+            // An empty directory is not yet a store, so this cannot hide a missing mount.
+            std::fs::create_dir_all(url).and_then(|()| tempfile::tempfile_in(url)).with_context(|| format!("cannot write in {url}"))?;
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+        runtime.block_on(async {
+            if !is_directory {
+                bucket.check().await?;
+            }
+            if !is_new_cluster {
+                return Ok(());
+            }
+            bucket.create().await?;
+            if let Some(owner) = marker::owner(&storage).await? {
+                let restore = format!("ottla restore --from {}", shell_word(url));
+                bail!(
+                    "{bucket} belongs to the cluster {owner}, and this is a new one: bring that back with {restore}, or use another prefix"
+                );
+            }
+            // The probe needs the right to write.
+            bucket.honours_conditions().await?;
+            Ok(())
+        })
+    }
+
+    /// Sets the mark, or removes it if the user has switched tiered storage off.
+    pub(super) fn note(&self) -> anyhow::Result<()> {
+        let mark = self.dir.join(MARK);
+        let is_off = self.properties.get(ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
+        let done = match self.url.map(|url| format!("{url}\n")) {
+            Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => fs::write_atomically(&mark, text.as_bytes()),
+            None if is_off && mark.exists() => fs::remove_file(&mark),
+            _ => Ok(()),
+        };
+        done.with_context(|| format!("cannot change {}", mark.display()))
+    }
+}
+
+/// Returns a URL without its options, which may change.
+fn place(url: &str) -> &str {
+    url.split('?').next().unwrap_or(url).trim_end_matches('/')
+}

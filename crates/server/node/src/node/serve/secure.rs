@@ -1,0 +1,111 @@
+//! `ottla serve --secure`: makes or renews a directory as `ottla certificates` does, and runs the
+//! node with its TLS, its logins and the authorizer.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow, bail};
+use ottla_control_plane::config::endpoint;
+use ottla_control_plane::config::endpoint::is_wildcard;
+use ottla_security::certificates::{Directory, Request};
+use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::properties;
+use tempfile::TempDir;
+use tracing::warn;
+
+use super::command_line::Options;
+use super::stays_secure::{beside, is_marked};
+use crate::net::host_name;
+use crate::node::missing_disk;
+
+/// The certificates of a running node or cluster.
+pub(super) struct Secured {
+    pub(super) directory: Directory,
+    /// Removes the certificates of `--ephemeral` at the end.
+    _temporary: Option<TempDir>,
+}
+
+impl Secured {
+    /// Secures a single node. What `node` already has takes precedence, as it comes from `--override`.
+    pub(super) fn node(options: &Options, node: &mut BTreeMap<String, String>) -> anyhow::Result<Secured> {
+        let list = |keys: &[&str]| {
+            keys.iter().filter_map(|key| node.get(*key)).flat_map(|list| list.split(',')).map(str::trim).collect::<Vec<_>>()
+        };
+        let hosts = list(&["listeners", "advertised.listeners"]).into_iter().filter_map(endpoint::split).map(|(_, host, _)| host);
+        let data =
+            list(&["log.dirs", "log.dir", "metadata.log.dir"]).into_iter().map(std::path::absolute).collect::<Result<Vec<_>, _>>()?;
+        let temporary = options.temporary_dir()?;
+        let path = match options.certificates.as_deref().or(temporary.as_ref().map(TempDir::path)) {
+            Some(path) => std::path::absolute(path)?,
+            None => beside(data.first().context("log.dirs is not set")?),
+        };
+        if data.iter().any(|data| path.starts_with(data)) {
+            bail!("{} is in the data directory, where only partitions may be: choose another place with --secure DIR", path.display());
+        }
+        // The node checks this too, but only after the certificates are made.
+        if !options.expects_no_data() {
+            missing_disk::check(&data, missing_disk::ON_PURPOSE)?;
+        }
+        let directory = update(options, &path, hosts.collect(), &data)?;
+        let inter_broker = ("inter.broker.listener.name".to_owned(), options.listener_name().to_owned());
+        for (key, value) in properties::parse(&node_security(options, &directory))?.into_iter().chain([inter_broker]) {
+            node.entry(key).or_insert(value);
+        }
+        Ok(Secured { directory, _temporary: temporary })
+    }
+
+    /// Makes the certificates for a cluster whose nodes have their folders in `dir`.
+    pub(super) fn cluster(options: &Options, dir: &Path, host: &str, data: &[PathBuf]) -> anyhow::Result<Secured> {
+        let path = options.certificates.clone().unwrap_or_else(|| dir.join("certificates"));
+        Ok(Secured { directory: update(options, &path, vec![host], data)?, _temporary: None })
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        let file = self.directory.authority_file();
+        file.parent().unwrap_or(&file).to_owned()
+    }
+
+    pub(super) fn print_how_to_connect(&self, address: &str) {
+        let _ = writeln!(std::io::stdout(), "connect with: {}", self.directory.connect_command(address));
+    }
+}
+
+/// Returns the properties that secure a node. The revocation list speaks only for the directory's
+/// authority, so the other authorities in a truststore of the user's own need none.
+pub(super) fn node_security(options: &Options, directory: &Directory) -> String {
+    const LIST: &str = "ssl.crl.location";
+    let stores = ["ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem"];
+    let text = directory.node_security();
+    if options.overrides(LIST) || !stores.into_iter().any(|key| options.overrides(key)) {
+        return text;
+    }
+    text + "ssl.crl.partial=true\n"
+}
+
+/// Makes or renews the certificates in `path` for the nodes with the directories `data`.
+fn update(options: &Options, path: &Path, hosts: Vec<&str>, data: &[PathBuf]) -> anyhow::Result<Directory> {
+    let is_meant = options.expects_no_data() && data.iter().all(|dir| !is_marked(dir));
+    if !is_meant
+        && !path.join("server").exists()
+        && let Some(evidence) = missing_disk::lacks_mount(path)
+    {
+        let path = shell_word(&path.to_string_lossy());
+        bail!("{path} has no certificates, and {evidence}; mount its disk, or make a new authority with: ottla certificates {path}");
+    }
+    let mut own_names = vec![host_name::of_machine()];
+    if hosts.iter().any(|host| host.is_empty() || is_wildcard(host)) {
+        own_names.push(tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(host_name::canonical()));
+    }
+    let aliases = own_names.iter().map(String::as_str).chain(hosts).collect();
+    let advice = if options.certificates.is_none() { "; --secure DIR keeps the certificates elsewhere" } else { "" };
+    let directory = Directory::update(path, &Request { aliases, ..Request::default() }).map_err(|error| anyhow!("{error}{advice}"))?;
+    if directory.is_new && data.iter().any(|dir| is_marked(dir)) {
+        warn!(
+            "{} was empty, so it has a new authority and new passwords, and the clients' files no longer work; give them the new ones, \
+             or put the old directory back and start again",
+            path.display()
+        );
+    }
+    Ok(directory)
+}

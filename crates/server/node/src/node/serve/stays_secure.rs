@@ -1,0 +1,99 @@
+//! Keeps data that was served with `--secure` from being served to everybody by mistake.
+//!
+//! Such data has a mark, a file that Apache Kafka ignores. Former releases left none, so their data
+//! is recognised by the listeners with which the broker has last registered.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use ottla_control_plane::config::{BrokerConfig, SecurityProtocol};
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::fs;
+use tracing::warn;
+
+use super::command_line::Options;
+
+const MARK: &str = "served-with-secure";
+
+/// Returns `DATA-certificates`, because Kafka refuses a log directory with other directories in it.
+pub(super) fn beside(data: &Path) -> PathBuf {
+    data.with_file_name(format!("{}-certificates", data.file_name().unwrap_or_default().display()))
+}
+
+pub(super) fn is_marked(dir: &Path) -> bool {
+    dir.join(MARK).exists()
+}
+
+/// Refuses a start that would open marked data. It changes no file.
+pub(super) fn check_node(options: &Options, config: &BrokerConfig) -> anyhow::Result<()> {
+    match directories(config).find(|dir| is_marked(dir)) {
+        Some(dir) if would_open(options, config) => bail!(refusal(dir, &certificates_of(dir))),
+        _ => Ok(()),
+    }
+}
+
+/// Checks data without a mark, and sets or removes the mark. The node calls it when it has read its
+/// metadata, before it opens a port.
+pub(super) fn note_node(
+    options: &Options,
+    config: &BrokerConfig,
+    image: &MetadataImage,
+    certificates: Option<&Path>,
+) -> anyhow::Result<()> {
+    let first = std::path::absolute(config.log_dirs.first().unwrap_or(&config.metadata_log_dir))?;
+    if would_open(options, config) && !config.has_secured_listener() {
+        let mut registered = image.cluster.broker(config.node_id).into_iter().flat_map(|broker| &broker.listeners);
+        let was_secured = registered.any(|listener| listener.security_protocol == SecurityProtocol::SaslSsl.code());
+        // A properties file may change a node's security, unless `--secure` has evidently set it.
+        match (was_secured, beside(&first).exists()) {
+            (true, true) => bail!(refusal(&first, "")),
+            (true, false) if !options.has_file() => bail!(refusal(&first, " DIR or its properties file")),
+            (false, true) => warn!("{} exists, but without --secure this node lets everybody in", beside(&first).display()),
+            _ => {}
+        }
+    }
+    // Another directory may be on a disk that has failed.
+    config.log_dirs.iter().for_each(|dir| drop(note(options, dir, certificates)));
+    note(options, &config.metadata_log_dir, certificates)
+}
+
+/// Refuses a start that would open a node of `--nodes`, given its data and its last properties.
+pub(super) fn check_cluster_node(options: &Options, cluster: &Path, data: &Path, properties: &Path) -> anyhow::Result<()> {
+    let had_tls = std::fs::read_to_string(properties).is_ok_and(|text| text.contains("\nlisteners=SASL_SSL://"));
+    if !options.secure && !options.insecure && data.exists() && (had_tls || is_marked(data)) {
+        let unknown = if cluster.join("certificates").exists() { "" } else { " DIR" };
+        bail!(refusal(cluster, &if is_marked(data) { certificates_of(data) } else { unknown.to_owned() }));
+    }
+    Ok(())
+}
+
+/// Marks `dir` if the node runs with `certificates`, and removes the mark for `--insecure`.
+pub(super) fn note(options: &Options, dir: &Path, certificates: Option<&Path>) -> anyhow::Result<()> {
+    let mark = dir.join(MARK);
+    let done = match certificates.map(|path| format!("{}\n", path.display())) {
+        Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => fs::write_atomically(&mark, text.as_bytes()),
+        None if options.insecure && mark.exists() => fs::remove_file(&mark),
+        _ => Ok(()),
+    };
+    done.with_context(|| format!("cannot change {}", mark.display()))
+}
+
+/// Properties of the user's own are as good as `--secure` if they keep strangers out.
+fn would_open(options: &Options, config: &BrokerConfig) -> bool {
+    let needs_login = config.broker_listeners().all(|endpoint| endpoint.security_protocol.uses_sasl());
+    let is_secured = config.has_secured_listener() && (config.authorizer.is_some() || needs_login);
+    !options.secure && !options.insecure && !is_secured
+}
+
+fn directories(config: &BrokerConfig) -> impl Iterator<Item = &PathBuf> {
+    config.log_dirs.iter().chain([&config.metadata_log_dir])
+}
+
+/// Returns the argument that `--secure` needs, with a space in front.
+fn certificates_of(dir: &Path) -> String {
+    std::fs::read_to_string(dir.join(MARK)).map(|path| format!(" {}", path.trim_end())).unwrap_or_default()
+}
+
+fn refusal(dir: &Path, argument: &str) -> String {
+    format!("{} was secured, and would now let everybody in: start it with --secure{argument}, or open it with --insecure", dir.display())
+}

@@ -1,0 +1,374 @@
+//! Builds a node from its parts, starts it and stops it. Sources: `KafkaRaftServer`,
+//! `SharedServer`, `ControllerServer`.
+//!
+//! A start has this order: the endpoint for metrics and probes, log directories (formatted if new,
+//! locked, checked), metadata log, partitions' logs, ports, quorum, connections of other controllers,
+//! and last the broker: it is registered and unfenced before clients can connect, so they find every
+//! topic. A node that is its whole cluster leads at once and does all of that in one commit.
+//!
+//! `serve/check.rs` takes the steps of a start that only read, so a new check belongs in one of
+//! the functions that it calls.
+//!
+//! A stop has the reverse order: the broker hands its partitions over, clients' connections end, the
+//! quorum is closed, then the logs.
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use ottla_tiered_storage::backup::install::UNFINISHED;
+use tokio::task::{JoinHandle, JoinSet};
+use tracing::{error, info, warn};
+
+use super::broker_role::{BrokerParts, BrokerRole};
+use super::hung_disks::HungDisks;
+use super::parts::{NodeParts, format_options, log_dirs_options};
+pub use super::start_error::StartError;
+use ottla_control_plane::config::tiering::TieringConfig;
+use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
+use ottla_control_plane::quorum::{BrokerOptions, METADATA_DIR, Quorum};
+use ottla_data_plane::context::{Node, Role};
+use ottla_data_plane::net::listener::{self, Admissions};
+use ottla_log::metadata::config::directory_names;
+use ottla_log::metadata::format::format_if_new;
+use ottla_log::metadata::image::{MetadataImage, ScramImage};
+use ottla_log::storage::load_progress::LoadProgress;
+use ottla_log::storage::log_dirs::LogDirs;
+use ottla_log::storage::meta_properties::META_PROPERTIES;
+use ottla_server_common::request_context::ListenerKind;
+use ottla_server_common::tasks::{boxed, spawn_blocking};
+use ottla_tiering::incarnation_at;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+
+use super::startup_topics::StartupTopics;
+use super::{directories, founding, full_disks, pauses};
+use crate::delegation_tokens;
+use crate::metrics::endpoint::Observed;
+use crate::net::acceptors;
+use crate::net::endpoints::{self, Advertised, Bound, Ports};
+use crate::net::ports::{Reserved, host_and_port};
+
+/// How often the node checks that it still has a working log directory.
+const LOG_DIRS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Two refusals of a full metadata disk that lie further apart have nothing to do with each other.
+const FULL_EPISODE_MS: u64 = 600_000;
+
+/// A node that serves clients, other nodes, or both.
+pub struct Server {
+    node: Arc<Node>,
+    /// `None` on a node that is only a controller.
+    broker: Option<BrokerRole>,
+    log_dirs: Arc<LogDirs>,
+    hung_disks: HungDisks,
+    /// Counts the writes of the metadata log that have found no space.
+    metadata_without_space: Arc<AtomicU64>,
+    /// The advertised `host:port`.
+    address: String,
+    /// Serves the controllers' listeners.
+    controllers: JoinHandle<()>,
+    /// Serves the metrics, closes connections above the limit, reloads certificates, reports
+    /// pauses and removes expired tokens, until the node has ended.
+    _chores: JoinSet<()>,
+}
+
+impl Server {
+    /// Starts a node, and returns when it serves clients. `progress` shows how many logs are
+    /// loaded.
+    pub async fn start(config: Arc<BrokerConfig>, clock: Arc<dyn Clock>, progress: Arc<LoadProgress>) -> Result<Server, StartError> {
+        let topics = StartupTopics::default();
+        let Ok(server) = Server::start_until(config, clock, progress, &topics, |_, _| Ok(()), std::future::pending::<Infallible>()).await?;
+        Ok(server)
+    }
+
+    /// As [`Server::start`]. If `stop` ends while the broker waits for its cluster, the node stops in
+    /// order, and the function returns the output of `stop` in place of a server.
+    /// `before_ports` sees the stored metadata, and can refuse the start.
+    pub(super) async fn start_until<T>(
+        config: Arc<BrokerConfig>,
+        clock: Arc<dyn Clock>,
+        progress: Arc<LoadProgress>,
+        topics: &StartupTopics,
+        before_ports: impl FnOnce(&BrokerConfig, &MetadataImage) -> Result<(), String>,
+        stop: impl Future<Output = T>,
+    ) -> Result<Result<Server, T>, StartError> {
+        check_config(&config)?;
+        let tiering = tiering_config(&config)?;
+        // Loading the logs and finding the other nodes can take minutes, and a probe without an answer
+        // would have the node restarted.
+        let observed = Observed::new(&config).map_err(StartError::Config)?;
+        let mut chores = observed.serve(endpoints::open_metrics(&config).await?);
+        let mut random = Random::from_entropy();
+        let format = format_options(&config, &clock);
+        let is_new = format_if_new(&format, &mut random)?;
+        if is_new {
+            info!("formatted {}", format.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", "));
+        }
+        let log_dirs = log_dirs_options(&config, &clock, progress);
+        let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
+        let parts = NodeParts::new(Arc::clone(&dynamic_config), Arc::clone(&clock));
+        let quorum = parts.quorum_options(Random::new(random.next_u64()));
+        if !is_new && LogDirs::is_first_opening(&log_dirs)? {
+            // If this node refuses to serve a directory, the directory must not change. Even the
+            // lock file must not be created.
+            Quorum::check_beside(&quorum, &config.log_dirs)?;
+        }
+        let log_dirs = Arc::new(LogDirs::open(log_dirs)?);
+        let mut quorum = Quorum::open_beside(quorum, &config.log_dirs)?;
+        quorum.set_topic_policy(Arc::clone(&config.topic_policy));
+        let image = quorum.image();
+        config.topic_policy.warn_of_idle_protection(image);
+        before_ports(&config, image).map_err(StartError::Config)?;
+        dynamic_config.update(image);
+        log_dirs.set_producer_id_expiration_ms(i64::from(dynamic_config.current().producer_id_expiration_ms));
+        log_dirs.load_before_metadata(&|topic| dynamic_config.log_config(image, topic));
+        let previous_broker_epoch = directories::previous_broker_epoch(&log_dirs, image, config.node_id);
+        let current = dynamic_config.current();
+        log_dirs.set_cordoned(|path| current.is_cordoned(path));
+        if let Some(reason) = log_dirs.fatal_failure(&config.metadata_log_dir) {
+            return Err(StartError::LogDirsFailed(reason));
+        }
+
+        let (bound, ports) = open_listeners(&parts, quorum.is_alone(), quorum.stored_users()).await?;
+        parts.authentication().note_listed_authorities(&config).map_err(|error| StartError::Config(error.0))?;
+        let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound.into_iter().partition(|bound| bound.kind == ListenerKind::Controller);
+        let for_controllers = for_controllers.into_iter().map(Bound::listen).collect::<Result<_, _>>()?;
+        let Advertised { brokers: advertised, controller } = endpoints::advertised(&config, &ports).await;
+        let address = advertised.first().map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
+        let address = address.or_else(|| controller.as_ref().map(|endpoint| host_and_port(&endpoint.host, endpoint.port)));
+        if let Some(controller) = controller {
+            let protocol = config.security_protocol(&controller.name);
+            quorum.advertise_controller(controller);
+            quorum.advertise_security_protocol(protocol);
+        }
+
+        let incarnation_id = Uuid::random(&mut random);
+        let registration = config.is_broker().then(|| BrokerOptions {
+            cluster_id: quorum.cluster_id().to_owned(),
+            listeners: advertised,
+            rack: config.broker_rack.clone(),
+            directories: log_dirs.directories().iter().filter(|dir| dir.online).map(|dir| dir.id).collect(),
+            previous_broker_epoch,
+            incarnation_id: if tiering.is_some() { incarnation_at(&config.metadata_log_dir, incarnation_id) } else { incarnation_id },
+        });
+        let broker = registration
+            .clone()
+            .map(|registration| BrokerParts::new(Arc::clone(&config), &parts, &log_dirs, registration, tiering, random));
+        let publishers = broker.as_ref().map(BrokerParts::publishers).unwrap_or_default();
+        let metadata_without_space = quorum.writes_without_space();
+        let node = parts.start(quorum, registration, publishers)?;
+        observed.node.get_or_init(|| Arc::clone(&node));
+        let hung_disks = HungDisks::watch(&log_dirs, Arc::clone(&node.follower_connections), config.hang_timeout_ms());
+        let hung_disks =
+            hung_disks.map_err(|error| StartError::Config(format!("cannot start the thread that watches the disks: {error}")))?;
+
+        // The other controllers can elect a leader only with this one's vote, so it listens to them
+        // before it knows any leader.
+        let admissions = Admissions::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
+        chores.spawn(boxed(Arc::clone(&node.authentication).follow_changes(dynamic_config, clock)));
+        chores.spawn(boxed(listener::close_excess(Arc::clone(&node), Arc::clone(&admissions))));
+        chores.spawn(boxed(pauses::report()));
+        chores.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(&node))));
+        let role = Role::Controller(Arc::clone(&node));
+        let controllers = tokio::spawn(boxed(acceptors::run(role, Arc::clone(&config), for_controllers, Arc::clone(&admissions))));
+        let mut server = Server {
+            node,
+            broker: None,
+            log_dirs,
+            hung_disks,
+            metadata_without_space,
+            address: address.unwrap_or_default(),
+            controllers,
+            _chores: chores,
+        };
+        if let Some(broker) = broker {
+            let replicas = Arc::clone(broker.replicas());
+            let started = tokio::select! {
+                biased;
+                started = broker.start(Arc::clone(&server.node), for_brokers, admissions, server.hung_disks.given_up(), topics) => Ok(started?),
+                stopped = stop => Err(stopped),
+            };
+            match started {
+                Ok(role) => {
+                    observed.broker.get_or_init(|| Arc::clone(&role.broker));
+                    server.broker = Some(role);
+                }
+                Err(stopped) => {
+                    server.hung_disks.begin_shutdown();
+                    server.hung_disks.unless_hung(None, replicas.stop_fetching()).await;
+                    server.shutdown().await;
+                    return Ok(Err(stopped));
+                }
+            }
+        }
+        server.node.authentication.advise(&config, &server.node.image());
+        Ok(Ok(server))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn stop_housekeeping(&mut self) {
+        self.broker_role().housekeeping.abort_all();
+    }
+
+    #[cfg(test)]
+    pub(crate) fn broker(&self) -> &ottla_data_plane::context::Broker {
+        &self.broker.as_ref().expect("the node is a broker").broker
+    }
+
+    #[cfg(test)]
+    pub(super) fn broker_role(&mut self) -> &mut BrokerRole {
+        self.broker.as_mut().expect("the node is a broker")
+    }
+
+    #[cfg(test)]
+    pub(super) fn metadata_without_space(&self) -> &AtomicU64 {
+        &self.metadata_without_space
+    }
+
+    /// Waits until the topics exist. A node that is only a controller leaves them to the brokers.
+    pub(super) async fn wait_for_topics(&self, topics: &StartupTopics) -> anyhow::Result<()> {
+        if self.broker.is_none() {
+            return Ok(());
+        }
+        tokio::select! {
+            biased;
+            result = topics.finish(&self.node) => result,
+            reason = self.failed() => anyhow::bail!(reason),
+        }
+    }
+
+    /// Returns the `host:port` to which clients connect.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        &self.node.cluster_id
+    }
+
+    pub fn node_id(&self) -> i32 {
+        self.node.node_id()
+    }
+
+    /// Waits until the node can no longer work and must be shut down, and returns the reason.
+    pub async fn failed(&self) -> String {
+        tokio::select! {
+            reason = self.node.controller.failed() => format!("the controller failed: {reason}"),
+            reason = self.log_dirs_failed() => reason,
+        }
+    }
+
+    async fn log_dirs_failed(&self) -> String {
+        let config = self.node.config();
+        let mut refused = self.metadata_without_space.load(Ordering::Relaxed);
+        let mut due_at_ms = None;
+        loop {
+            if let Some(reason) = self.log_dirs.fatal_failure(&config.metadata_log_dir) {
+                return reason;
+            }
+            let before = std::mem::replace(&mut refused, self.metadata_without_space.load(Ordering::Relaxed));
+            if refused > before {
+                let is_due = full_disks::ends_for_metadata(&self.node, self.broker.as_ref().map(|role| &*role.broker)).await;
+                let now_ms = self.node.clock.monotonic_ms();
+                if is_due && due_at_ms.is_some_and(|due_at_ms| now_ms - due_at_ms < FULL_EPISODE_MS) {
+                    let dir = config.metadata_log_dir.display();
+                    return format!(
+                        "the metadata log directory {dir} has failed: No space left on device; free some, and start the node again"
+                    );
+                }
+                // Space may have come back on all nodes meanwhile, so only a later refusal counts.
+                (due_at_ms, refused) = (is_due.then_some(now_ms), self.metadata_without_space.load(Ordering::Relaxed));
+            }
+            tokio::time::sleep(LOG_DIRS_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Stops everything in order. When this function returns, all acknowledged records are on disk,
+    /// except in a directory that has failed.
+    pub async fn shutdown(mut self) {
+        let (disks, config) = (&self.hung_disks, self.node.config());
+        disks.begin_shutdown();
+        if let Some(broker) = &mut self.broker {
+            broker.shutdown(disks).await;
+        }
+        self.node.begin_shutdown();
+        disks.unless_hung(Some(&config.metadata_log_dir), self.node.controller.close()).await;
+        self.node.quorum_ended.send_replace(true);
+        if let Some(Err(failure)) = disks.unless_hung(None, self.controllers).await {
+            error!("accepting connections of other nodes failed: {failure}");
+        }
+        let (log_dirs, broker_epoch) = (self.log_dirs, self.node.controller.broker_epoch());
+        // A broker that has not registered has what it had under its last epoch.
+        let broker_epoch = if broker_epoch < 0 { log_dirs.previous_broker_epoch() } else { broker_epoch };
+        log_dirs.stop_cleaning();
+        let close = |(dir, _): (PathBuf, _)| {
+            let log_dirs = Arc::clone(&log_dirs);
+            (dir.clone(), spawn_blocking(move || log_dirs.shutdown_one(&dir, broker_epoch)))
+        };
+        for (dir, closing) in log_dirs.healths().into_iter().map(close).collect::<Vec<_>>() {
+            if let Some(Err(failure)) = disks.unless_hung(Some(&dir), closing).await {
+                error!("the logs could not be closed: {failure}");
+            }
+        }
+    }
+}
+
+/// Reserves the ports, and checks that the node has the credentials for those of other nodes.
+/// `is_alone` says that the node is the only voter, and `users` are those in its metadata log.
+pub(super) async fn open_listeners(
+    parts: &NodeParts,
+    is_alone: bool,
+    users: ScramImage,
+) -> Result<(Vec<Bound<Reserved>>, Ports), StartError> {
+    let config = parts.dynamic_config().current();
+    let opened = endpoints::open(parts.dynamic_config(), parts.authentication(), is_alone && config.is_broker()).await?;
+    match parts.authentication().load(&config, users) {
+        Err(error) if !is_alone => return Err(StartError::Config(format!("this node cannot connect to others: {error}"))),
+        Err(error) if config.roles_are_given() => warn!("this node could not connect to others if they joined it: {error}"),
+        Err(_) | Ok(()) => {}
+    }
+    Ok(opened)
+}
+
+/// Refuses properties that need what this build does not have, if the node must not run without it.
+pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
+    let is_set = |name: &str| config.originals().get(name).is_some_and(|value| !value.trim().is_empty());
+    let is_true = |name: &str| config.originals().get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    let refuse = |text: String| Err(StartError::Config(text));
+    if let Some(dir) = config.log_dirs.iter().chain([&config.metadata_log_dir]).find(|dir| dir.join(UNFINISHED).exists()) {
+        return refuse(format!("the restore into {} has not finished; run 'ottla restore' again", dir.display()));
+    }
+    if is_true("zookeeper.metadata.migration.enable") {
+        return refuse("zookeeper.metadata.migration.enable=true: migrate to KRaft with Kafka 3.9 first".to_owned());
+    }
+    // If `process.roles` is set too, `zookeeper.connect` is a leftover, which Kafka 4 ignores too.
+    if is_set("zookeeper.connect") && !config.roles_are_given() {
+        return refuse(
+            "zookeeper.connect is set, and process.roles is not: migrate to KRaft with Kafka 3.9 first, or delete the zookeeper lines to \
+             start an empty cluster"
+                .to_owned(),
+        );
+    }
+    for warning in directory_names::check(config.originals()).map_err(|error| StartError::Config(error.to_string()))? {
+        warn!("{warning}");
+    }
+    founding::check(config, config.metadata_log_dir.join(META_PROPERTIES).exists())?;
+    let misplaced = config.log_dirs.iter().filter(|dir| **dir != config.metadata_log_dir).map(|dir| dir.join(METADATA_DIR));
+    match misplaced.into_iter().find(|path| path.exists()) {
+        Some(path) => {
+            let (path, expected) = (path.display(), config.metadata_log_dir.display());
+            refuse(format!("{path} is a metadata log, but metadata.log.dir is {expected}"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Reads the settings of the store, and logs those that have no effect.
+pub(super) fn tiering_config(config: &BrokerConfig) -> Result<Option<TieringConfig>, StartError> {
+    let tiering = TieringConfig::of(config).map_err(StartError::Config)?;
+    tiering.iter().flat_map(|tiering| &tiering.warnings).for_each(|warning| warn!("{warning}"));
+    Ok(tiering)
+}

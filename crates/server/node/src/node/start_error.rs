@@ -1,0 +1,30 @@
+//! The reasons why a node cannot start.
+
+use std::io;
+
+use ottla_control_plane::quorum::QuorumError;
+use ottla_log::metadata::format::FormatError;
+use ottla_log::storage::log_dirs::OpenError;
+
+use crate::node::founding::OtherNodes;
+
+/// Why a node cannot start. Each error is one line for a person.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("{0}")]
+    Config(String),
+    /// The text of `source` describes the cause, see `crate::net::ports`.
+    #[error("cannot listen on {address}: {source}")]
+    Listen { address: String, source: io::Error },
+    #[error(transparent)]
+    OtherNodes(#[from] OtherNodes),
+    #[error(transparent)]
+    Format(#[from] FormatError),
+    #[error(transparent)]
+    LogDirs(#[from] OpenError),
+    #[error(transparent)]
+    Quorum(#[from] QuorumError),
+    /// No working log directory is left.
+    #[error("{0}")]
+    LogDirsFailed(String),
+}

@@ -1,0 +1,111 @@
+//! Creates the missing topics of `ottla serve --topics`, and never changes an existing one.
+//!
+//! The broker asks the controller as itself, so it needs no client credentials. It tries before it
+//! opens its ports, so that a health check cannot pass early and no client can auto-create one of
+//! the topics. If they need brokers that are not up yet, it serves clients and keeps trying, because
+//! those brokers may be waiting for this one to become healthy.
+
+use std::path::Path;
+use std::time::Duration;
+
+use ottla_data_plane::context::Node;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::CreateTopicsRequest;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use tracing::{info, warn};
+
+/// Reads a topics file, given `num.partitions`. Each batch fits into one request.
+pub(crate) type ReadTopics = fn(&Path, i32) -> Result<Vec<Vec<CreatableTopic>>, String>;
+
+/// How long the ports stay closed while other brokers are starting.
+const PEER_WAIT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const WARNING_INTERVAL_MS: u64 = 30_000;
+
+#[derive(Default)]
+pub(super) struct StartupTopics {
+    batches: Vec<Vec<CreatableTopic>>,
+}
+
+impl StartupTopics {
+    /// `brokers` is the size of the cluster, if the command line determines it.
+    pub(super) fn read(read: ReadTopics, path: Option<&Path>, partitions: i32, brokers: Option<u16>) -> anyhow::Result<StartupTopics> {
+        let Some(path) = path else { return Ok(StartupTopics::default()) };
+        let batches = read(path, partitions).map_err(anyhow::Error::msg)?;
+        if let Some(brokers) = brokers
+            && let Some(topic) = batches.iter().flatten().find(|topic| i32::from(topic.replication_factor) > i32::from(brokers))
+        {
+            let (path, name, factor) = (path.display(), &topic.name, topic.replication_factor);
+            anyhow::bail!(
+                "{path}: topic '{name}' needs {factor} brokers, but this cluster has {brokers}; remove its replicationFactor, or use \
+                 --nodes {factor}"
+            );
+        }
+        Ok(StartupTopics { batches })
+    }
+
+    fn all_exist(&self, node: &Node) -> bool {
+        let image = node.image();
+        self.batches.iter().flatten().all(|topic| image.topics.topic(&topic.name).is_some())
+    }
+
+    /// Makes one attempt. [`StartupTopics::finish`] retries what fails, and reports the errors.
+    pub(super) async fn create_before_listening(&self, node: &Node) {
+        // Without this wait, the first broker of a new cluster would get all partitions.
+        let config = node.config();
+        let voters = if config.is_controller() { config.quorum_voters().count() } else { 0 };
+        let replicas = self.batches.iter().flatten().filter_map(|topic| usize::try_from(topic.replication_factor).ok());
+        let expected = replicas.fold(voters, usize::max);
+        let are_peers_up = || {
+            let image = node.image();
+            image.cluster.brokers.len() >= expected && image.cluster.brokers.values().all(|broker| !broker.fenced)
+        };
+        let peers = async {
+            while !self.all_exist(node) && !are_peers_up() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        let _ = tokio::time::timeout(PEER_WAIT, peers).await;
+        let _ = self.create_missing(node).await;
+    }
+
+    /// Returns when all topics are in this node's metadata, or the controller has rejected one.
+    pub(super) async fn finish(&self, node: &Node) -> anyhow::Result<()> {
+        let mut warn_at_ms = 0;
+        while !self.all_exist(node) {
+            let obstacle = self.create_missing(node).await?;
+            if let Some(obstacle) = obstacle.as_ref().filter(|_| node.clock.monotonic_ms() >= warn_at_ms) {
+                warn!("--topics: still waiting to create {obstacle}");
+                warn_at_ms = node.clock.monotonic_ms() + WARNING_INTERVAL_MS;
+            }
+            tokio::time::sleep(if obstacle.is_some() { RETRY_INTERVAL } else { POLL_INTERVAL }).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the last error that a retry may resolve, if there is one.
+    async fn create_missing(&self, node: &Node) -> anyhow::Result<Option<String>> {
+        let mut obstacle = None;
+        for batch in &self.batches {
+            let image = node.image();
+            let topics: Vec<CreatableTopic> = batch.iter().filter(|topic| image.topics.topic(&topic.name).is_none()).cloned().collect();
+            if topics.is_empty() {
+                continue;
+            }
+            let request = CreateTopicsRequest { topics, timeout_ms: node.config().request_timeout_ms, ..Default::default() };
+            for result in node.controller.create_topics(request, None).await.topics {
+                let code = ErrorCode::from_code(result.error_code);
+                let error = || format!("topic '{}': {}", result.name, result.error_message.as_deref().unwrap_or(code.message()));
+                match code {
+                    ErrorCode::None => info!("--topics: created topic {}", result.name),
+                    // Another broker has the same file.
+                    ErrorCode::TopicAlreadyExists => {}
+                    _ if code.is_retriable() || code == ErrorCode::InvalidReplicationFactor => obstacle = Some(error()),
+                    _ => anyhow::bail!("--topics: cannot create {}", error()),
+                }
+            }
+        }
+        Ok(obstacle)
+    }
+}

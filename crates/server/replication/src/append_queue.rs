@@ -1,0 +1,158 @@
+//! Decides when a client's batch may be appended, so that no append delays other requests for long.
+//!
+//! An append runs on the thread of its request, and there are only as many of these threads as
+//! processors. A compressed batch can inflate to many thousand times its size. So the queue first
+//! inflates a limited amount, on the request's own thread, and that is all that a usual batch needs.
+//! A larger one waits for its turn, and during its append the runtime moves other requests off the
+//! thread.
+
+use std::sync::Arc;
+
+use ottla_log::internal::{is_any_stalled, unless_stalled, validation};
+use ottla_log::storage::inflate::{Content, Inflaters};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::protocol::batch::BatchView;
+use ottla_wire::protocol::compression::Compression;
+use tokio::sync::Semaphore;
+
+use super::partition::Partition;
+
+/// Records above this size take long to compress with another codec.
+const HEAVY_RECOMPRESSION_BYTES: usize = 64 * 1024;
+/// After an append that took this long, other requests have their turn.
+const LONG_APPEND_MS: u64 = 2;
+
+/// The turns of appends that may take long.
+pub struct AppendQueue {
+    clock: Arc<dyn Clock>,
+    heavy: Semaphore,
+    inflaters: Inflaters,
+    /// `log.trust.compressed.batches`.
+    trusts_compressed_batches: bool,
+}
+
+impl AppendQueue {
+    /// Creates a queue that lets as many heavy appends run at once as there are processors.
+    pub fn new(clock: Arc<dyn Clock>) -> AppendQueue {
+        AppendQueue::with_turns(clock, std::thread::available_parallelism().map_or(1, usize::from))
+    }
+
+    fn with_turns(clock: Arc<dyn Clock>, turns: usize) -> AppendQueue {
+        AppendQueue { clock, heavy: Semaphore::new(turns), inflaters: Inflaters::default(), trusts_compressed_batches: false }
+    }
+
+    /// Sets whether the header of a compressed batch may stand for its records.
+    #[doc(hidden)]
+    pub fn trusting(self, trusts_compressed_batches: bool) -> AppendQueue {
+        AppendQueue { trusts_compressed_batches, ..self }
+    }
+
+    /// Frees the decoders that are not in use. Called about once a second.
+    #[doc(hidden)]
+    pub fn release_decoders(&self) {
+        self.inflaters.release();
+    }
+
+    /// Waits for the turn of `batch`, then runs `append`, which appends it to `partition`. Returns
+    /// the result of `append`.
+    pub async fn run<T>(&self, partition: &Partition, batch: &BatchView<'_>, append: impl FnOnce() -> T) -> T {
+        self.run_inspected(partition, batch, None, |_| append()).await
+    }
+
+    /// Inflates a compressed batch with a limited effort, and shows it to `read` if that was enough.
+    #[doc(hidden)]
+    pub fn inflate(&self, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> Content {
+        validation::inspect_and_read(&self.inflaters, batch, read)
+    }
+
+    /// As [`AppendQueue::run`], and tells `append` what is known about the batch's records. `known`
+    /// is the result of [`AppendQueue::inflate`], if that was called.
+    #[doc(hidden)]
+    pub async fn run_inspected<T>(
+        &self,
+        partition: &Partition,
+        batch: &BatchView<'_>,
+        known: Option<&Content>,
+        append: impl FnOnce(Content) -> T,
+    ) -> T {
+        let started_ms = self.clock.monotonic_ms();
+        let (content, is_heavy) = self.inspect(partition, batch, known);
+        if is_heavy {
+            return self.run_heavy(|| append(content)).await;
+        }
+        let appended = append(content);
+        // A request may contain a thousand batches, which each inflate in less than a millisecond.
+        // The clock then moves during some of them.
+        let long_ms = if matches!(content, Content::Inflated { .. }) { 1 } else { LONG_APPEND_MS };
+        if self.clock.monotonic_ms().saturating_sub(started_ms) >= long_ms {
+            tokio::task::yield_now().await;
+        }
+        appended
+    }
+
+    /// Returns what a limited effort shows of a batch's records, and whether its append may take
+    /// long.
+    fn inspect(&self, partition: &Partition, batch: &BatchView<'_>, known: Option<&Content>) -> (Content, bool) {
+        let Some(codec) = batch.header().compression().ok().filter(|&codec| codec != Compression::None) else {
+            return (Content::Unknown, false);
+        };
+        let content = match known {
+            Some(content) => *content,
+            None if self.trusts_compressed_batches
+                && partition.max_decompressed_message_bytes().is_none()
+                && partition.log().is_ok_and(|log| log.can_trust(batch.header())) =>
+            {
+                return (Content::Trusted, false);
+            }
+            None => self.inflaters.inspect(batch),
+        };
+        let is_recompressed = || partition.log().is_ok_and(|log| log.config().compression_type.recompress(codec).is_some());
+        match content {
+            Content::Inflated { size_bytes, .. } => (content, size_bytes > HEAVY_RECOMPRESSION_BYTES && is_recompressed()),
+            Content::Unknown | Content::Trusted => (content, true),
+        }
+    }
+
+    /// Runs work that may take long, when it has its turn.
+    #[doc(hidden)]
+    pub async fn run_heavy<T>(&self, append: impl FnOnce() -> T) -> T {
+        // Appends to a disk that hangs may keep all turns.
+        let _turn = Box::pin(unless_stalled(is_any_stalled, self.heavy.acquire())).await;
+        tokio::task::block_in_place(append)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use ottla_wire::common::clock::SystemClock;
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn heavy_appends_take_turns() {
+        const TURNS: usize = 2;
+        let queue = Arc::new(AppendQueue::with_turns(SystemClock::shared(), TURNS));
+        let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let appends = (0..20).map(|number| {
+            let (queue, running, most) = (Arc::clone(&queue), Arc::clone(&running), Arc::clone(&most));
+            tokio::spawn(async move {
+                let append = || {
+                    most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+                    // Long enough for the others to come in, if they were let in.
+                    std::thread::yield_now();
+                    running.fetch_sub(1, Ordering::SeqCst);
+                    number
+                };
+                queue.run_heavy(append).await
+            })
+        });
+        let mut appended = Vec::new();
+        for append in appends.collect::<Vec<_>>() {
+            appended.push(append.await.expect("no panic"));
+        }
+        assert_eq!(appended, (0..20).collect::<Vec<_>>());
+        assert!(most.load(Ordering::SeqCst) <= TURNS);
+    }
+}

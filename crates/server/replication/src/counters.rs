@@ -1,0 +1,62 @@
+//! What replication counts for the metrics. Sources: `BrokerTopicStats`, `FetcherLagStats`,
+//! `FailedPartitions`.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+
+/// The counters of a broker.
+#[derive(Debug, Default)]
+pub struct Counters {
+    /// What this broker has copied from leaders.
+    pub incoming: CopiedBytes,
+    /// What followers have copied from this broker.
+    pub outgoing: CopiedBytes,
+    /// The changes of an ISR that the controller has refused or not answered.
+    pub failed_isr_updates: AtomicU64,
+}
+
+/// Counts the bytes of batches that are copied in one direction.
+#[derive(Debug, Default)]
+pub struct CopiedBytes {
+    pub all: AtomicU64,
+    /// The part for replicas that a reassignment adds.
+    pub reassigned: AtomicU64,
+}
+
+impl CopiedBytes {
+    pub fn add(&self, bytes: usize, is_reassigned: bool) {
+        self.all.fetch_add(bytes as u64, Ordering::Relaxed);
+        if is_reassigned {
+            self.reassigned.fetch_add(bytes as u64, Ordering::Relaxed);
+        }
+    }
+}
+
+/// How the copying of one partition goes. It has a meaning only while this broker follows.
+#[derive(Debug, Default)]
+pub struct CopyState {
+    leader_high_watermark: AtomicI64,
+    has_failed: AtomicBool,
+}
+
+impl CopyState {
+    /// Notes that the log has taken a response with this high watermark.
+    pub(super) fn copied(&self, leader_high_watermark: i64) {
+        self.leader_high_watermark.store(leader_high_watermark, Ordering::Relaxed);
+        self.has_failed.store(false, Ordering::Relaxed);
+    }
+
+    /// Notes that the log has refused what the leader sent.
+    pub(super) fn failed(&self) {
+        self.has_failed.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the number of committed records that a log with this end lacks, as far as the leader
+    /// has told.
+    pub fn lag(&self, log_end_offset: i64) -> i64 {
+        self.leader_high_watermark.load(Ordering::Relaxed).saturating_sub(log_end_offset).max(0)
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,90 @@
+//! What a broker knows of the damage in its logs beyond the logs themselves: how their repair goes,
+//! and the counts for `ottla health` and the metrics. See `storage::damage` of the log.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ottla_log::internal::Stall;
+use ottla_log::internal::damage::report::{DamageReport, DamagedRange};
+use ottla_log::internal::damage::{Discoveries, discoveries};
+use ottla_log::storage::log_dirs::LogDirs;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::watch;
+
+/// Damage says something about its disk even when it is repaired, for this long.
+const WORTH_TELLING_MS: i64 = 24 * 3_600_000;
+
+/// A log with damage.
+#[derive(Default)]
+struct Case {
+    advice: Option<String>,
+    is_lost: bool,
+}
+
+#[derive(Default)]
+pub struct Repairs {
+    cases: Mutex<BTreeMap<TopicPartition, Case>>,
+    pub repaired: AtomicU64,
+    pub scrubbed_bytes: AtomicU64,
+    /// Counts the requests for a scrub.
+    pub scrubs_requested: watch::Sender<u64>,
+    /// By log directory: the requests that came before its last whole scrub.
+    scrubs_answered: Mutex<BTreeMap<usize, u64>>,
+}
+
+impl Repairs {
+    pub fn note(&self, topic_partition: &TopicPartition, is_damaged: bool) {
+        if is_damaged {
+            self.cases.lock().entry(topic_partition.clone()).or_default();
+        } else {
+            self.cases.lock().remove(topic_partition);
+        }
+    }
+
+    /// Notes why a log's repair has failed, and whether its readers should give up. Returns whether the
+    /// advice is new.
+    pub fn advise(&self, topic_partition: &TopicPartition, advice: &str, is_lost: bool) -> bool {
+        let mut cases = self.cases.lock();
+        let Some(case) = cases.get_mut(topic_partition) else { return false };
+        case.is_lost = is_lost;
+        case.advice.replace(advice.to_owned()).as_deref() != Some(advice)
+    }
+
+    /// Returns whether no other replica has been able to give what a log lacks.
+    pub(crate) fn is_lost(&self, topic_partition: &TopicPartition) -> bool {
+        self.cases.lock().get(topic_partition).is_some_and(|case| case.is_lost)
+    }
+
+    pub fn damaged_logs(&self) -> usize {
+        self.cases.lock().len()
+    }
+
+    pub fn note_scrubbed(&self, dir: usize, requests: u64) {
+        self.scrubs_answered.lock().insert(dir, requests);
+    }
+
+    /// It may wait for a disk, but leaves out one that is known to hang.
+    pub fn report(&self, log_dirs: &LogDirs, now_ms: i64) -> DamageReport {
+        // Read first, so that the damage includes all that these scrubs have found.
+        let (scrubs_requested, answered) = (*self.scrubs_requested.borrow(), self.scrubs_answered.lock().clone());
+        let online = log_dirs.directories().into_iter().enumerate().filter(|(_, dir)| dir.online);
+        let scrubs_answered = online.map(|(dir, _)| answered.get(&dir).copied().unwrap_or(0)).min().unwrap_or(scrubs_requested);
+        let mut damaged = Vec::new();
+        for log in log_dirs.logs().iter().filter(|log| log.has_damage() && log.dir_health().stall() == Stall::None) {
+            let advice = self.cases.lock().get(log.topic_partition()).and_then(|case| case.advice.clone());
+            damaged.extend(log.damage().iter().map(|damage| DamagedRange {
+                partition: log.topic_partition().to_string(),
+                description: format!("{} {damage}", damage.path.display()),
+                advice: advice.clone(),
+            }));
+        }
+        let [repaired, scrubbed_bytes] = [&self.repaired, &self.scrubbed_bytes].map(|it| it.load(Ordering::Relaxed));
+        let stalled = log_dirs.healths().into_iter().filter(|(_, health)| health.is_stalled());
+        let stalled = stalled.map(|(path, _)| std::path::absolute(&path).unwrap_or(path).display().to_string()).collect();
+        let discoveries = discoveries();
+        let Discoveries { count: found, latest } = &*discoveries.borrow();
+        let latest = latest.as_ref().filter(|(at_ms, _)| now_ms - at_ms < WORTH_TELLING_MS).map(|(_, text)| text.clone());
+        DamageReport { damaged, found: *found, latest, repaired, stalled, scrubs_requested, scrubs_answered, scrubbed_bytes }
+    }
+}

@@ -1,0 +1,22 @@
+//! Tells the broker's own log when the controller has fenced or unfenced it. The controller's log has
+//! the cause.
+
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::MetadataImage;
+use tracing::info;
+
+/// Logs what `delta`, which leads to `image`, does to the running process of this broker.
+pub(super) fn report(broker_id: i32, delta: &MetadataDelta, image: &MetadataImage) {
+    let (Some(before), Some(after)) = (delta.image().cluster.broker(broker_id), image.cluster.broker(broker_id)) else { return };
+    if before.epoch != after.epoch || !delta.changed_brokers().contains(&broker_id) {
+        return;
+    }
+    // A broker that was paused or cut off may read both records at once, and they cancel out.
+    let was_fenced_meanwhile = !after.fenced && before == after;
+    if was_fenced_meanwhile || (after.fenced && !before.fenced) {
+        info!("the controller has fenced this broker, which leads no partition until it is unfenced");
+    }
+    if was_fenced_meanwhile || (before.fenced && !after.fenced) {
+        info!("the controller has unfenced this broker");
+    }
+}

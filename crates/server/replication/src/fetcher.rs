@@ -1,0 +1,619 @@
+//! Copies partitions from their leaders. There are `num.replica.fetchers` tasks for each leader, and
+//! each of them has one Fetch request under way for all its partitions. Sources:
+//! `ReplicaFetcherManager`, `AbstractFetcherThread`, `RemoteLeaderEndPoint`.
+//!
+//! Invariants:
+//! - A fetcher changes a log only through its [`Partition`], which refuses every change that does
+//!   not belong to the leader epoch of the fetch.
+//! - Each log directory has its own fetchers, so that one that hangs stops no others. A partition that
+//!   moves to another directory changes its fetcher with its next leader epoch.
+//! - An idle fetcher waits for the leader, which responds as soon as there are records.
+//!
+//! Differs: a partition that is assigned while a request waits at the leader is fetched at once.
+//! The fetcher asks the leader to respond now, or gives the request up and begins another session
+//! over another connection. In Kafka it waits for that response, by default up to 500 ms.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, MutexGuard, OnceLock};
+use std::time::Duration;
+
+use ottla_client::conn::Connection;
+use ottla_client::nodes::{NodeConnections, Purpose};
+use ottla_client::troubles::Troubles;
+use ottla_log::internal::Task;
+use ottla_log::metadata::image::BrokerRegistration;
+use ottla_log::storage::dir_health::DirHealth;
+use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_request::ReplicaState;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tracing::{debug, info};
+
+use super::copies::{Copies, Unsettled};
+use super::follower::{EpochEnd, backoff_ms};
+use super::host::Host;
+use super::leader_session::{HURRY_EPOCH, PartitionKey};
+use super::partition::Partition;
+use super::tier::RemoteTier;
+use super::tier_rebuild::{Cause, Leader, Rebuilder};
+
+/// After this time, other tasks have their turn on the thread.
+const LONG_WORK_MS: u64 = 2;
+/// The number of logs that are cut side by side.
+const TRUNCATIONS_AT_ONCE: usize = 32;
+/// At most so many connections of a fetcher wait for responses that it has given up.
+const MAX_LANES: u32 = 8;
+/// How long a new partition waits for the response to a request that the leader does not hold back.
+const PROMPT_RESPONSE_MS: u64 = 500;
+/// The number of replicas outside the ISR that one request adds to a session.
+const JOINING_AT_ONCE: usize = 250;
+
+/// The configs of fetchers; each field is named after its config.
+#[derive(Debug, Clone)]
+pub struct FetcherConfig {
+    pub inter_broker_listener_name: String,
+    pub num_replica_fetchers: u32,
+    pub replica_fetch_backoff_ms: u64,
+    pub replica_fetch_max_bytes: i32,
+    pub replica_fetch_min_bytes: i32,
+    pub replica_fetch_response_max_bytes: i32,
+    pub replica_fetch_wait_max_ms: u64,
+    pub replica_socket_timeout_ms: u64,
+}
+
+/// A leader, the number of one of its fetchers here, and that of the log directory.
+type FetcherKey = (i32, u32, u32);
+
+/// All fetchers of a broker. They end when this is dropped.
+pub struct Fetchers {
+    context: Arc<Context>,
+    runtime: Handle,
+    state: Mutex<State>,
+}
+
+/// What all fetchers share.
+struct Context {
+    host: Arc<Host>,
+    connections: Arc<NodeConnections>,
+    config: FetcherConfig,
+    rebuilder: OnceLock<Rebuilder>,
+}
+
+impl Context {
+    /// Returns the connection with this number to another broker.
+    async fn connection(&self, broker_id: i32, number: u32) -> Result<Connection, String> {
+        let listener = &self.config.inter_broker_listener_name;
+        let endpoint = self.host.image().cluster.broker(broker_id).and_then(|broker| broker.listener(listener).cloned());
+        let endpoint = endpoint.ok_or_else(|| format!("it has no listener {listener}"))?;
+        self.connections.connection(Purpose::Replication(number), &endpoint.host, endpoint.port).await.map_err(|error| error.to_string())
+    }
+}
+
+#[derive(Default)]
+struct State {
+    inboxes: HashMap<FetcherKey, Arc<Inbox>>,
+    /// Which fetcher has a partition, and under which leader epoch.
+    assigned: HashMap<PartitionKey, (FetcherKey, i32)>,
+    /// The log directories that have had a fetcher.
+    disks: Vec<Arc<DirHealth>>,
+    tasks: JoinSet<()>,
+    is_stopped: bool,
+}
+
+impl State {
+    fn disk_number(&mut self, partition: &Partition) -> u32 {
+        let Some(disk) = partition.disk() else { return 0 };
+        let number = self.disks.iter().take_while(|known| !Arc::ptr_eq(known, &disk)).count();
+        if number == self.disks.len() {
+            self.disks.push(disk);
+        }
+        number as u32
+    }
+}
+
+enum Change {
+    Follow(Arc<Partition>, i32),
+    Leave,
+    /// The partition's rebuild has ended.
+    Resume,
+}
+
+/// Changes that a fetcher has not seen yet.
+#[derive(Default)]
+struct Inbox {
+    changes: Mutex<BTreeMap<PartitionKey, Change>>,
+    changed: Notify,
+}
+
+impl Inbox {
+    fn changes(&self) -> MutexGuard<'_, BTreeMap<PartitionKey, Change>> {
+        self.changes.lock()
+    }
+
+    /// Waits for a partition to follow.
+    async fn more(&self) {
+        while !self.changes().values().any(|change| matches!(change, Change::Follow(..) | Change::Resume)) {
+            self.changed.notified().await;
+        }
+    }
+}
+
+/// The replicas outside the ISR that a fetcher does not copy yet, with their leader epochs. No write
+/// waits for them, but writes would wait for a fetch that brings thousands of them into the ISR.
+#[derive(Default)]
+struct Backlog(BTreeMap<PartitionKey, (Arc<Partition>, i32)>);
+
+impl Backlog {
+    /// Returns the changes to make now, in their order. They add at most `limit` replicas that are
+    /// outside the ISR.
+    fn admit(&mut self, changes: BTreeMap<PartitionKey, Change>, broker_id: i32, limit: usize) -> Vec<(PartitionKey, Change)> {
+        let mut due = Vec::new();
+        for (key, change) in changes {
+            match change {
+                Change::Follow(partition, leader_epoch) if !partition.registration().isr.contains(&broker_id) => {
+                    self.0.insert(key, (partition, leader_epoch));
+                    due.push((key, Change::Leave));
+                }
+                Change::Resume => due.push((key, Change::Resume)),
+                change => {
+                    self.0.remove(&key);
+                    due.push((key, change));
+                }
+            }
+        }
+        for _ in 0..limit {
+            let Some((key, (partition, leader_epoch))) = self.0.pop_first() else { break };
+            due.push((key, Change::Follow(partition, leader_epoch)));
+        }
+        due
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Fetchers {
+    /// Returns no fetchers yet; they will run on the caller's runtime.
+    pub fn new(host: Arc<Host>, connections: Arc<NodeConnections>, config: FetcherConfig) -> Fetchers {
+        let context = Arc::new(Context { host, connections, config, rebuilder: OnceLock::new() });
+        Fetchers { context, runtime: Handle::current(), state: Mutex::default() }
+    }
+
+    pub(super) fn tier_with(&self, remote: Arc<dyn RemoteTier>) {
+        let _ = self.context.rebuilder.set(Rebuilder::new(remote, self.context.host.max_lag_ms));
+    }
+
+    /// Has each partition fetched from its present leader, if it follows one. Called after every
+    /// change of the partitions, with all of them at once.
+    pub fn assign<'a>(&self, partitions: impl IntoIterator<Item = &'a Arc<Partition>>) {
+        let mut state = self.state.lock();
+        let state = &mut *state;
+        if state.is_stopped {
+            return;
+        }
+        let (broker_id, image) = (self.context.host.broker_id, self.context.host.image());
+        let is_stopping = image.cluster.broker(broker_id).is_some_and(|own| own.in_controlled_shutdown);
+        let mut changed: Vec<(FetcherKey, PartitionKey, Change)> = Vec::new();
+        for partition in partitions {
+            let key = (partition.topic_id(), partition.topic_partition().partition);
+            let leader = partition.leader_to_follow().filter(|_| is_worth_copying(partition, broker_id, is_stopping));
+            let known = state.assigned.get(&key).copied();
+            // Two fetchers in one leader epoch could both change the log.
+            if known.map(|((leader, ..), epoch)| (leader, epoch)) == leader {
+                continue;
+            }
+            let target = leader.map(|(leader, epoch)| ((leader, self.number_of(key), state.disk_number(partition)), epoch));
+            if let Some((fetcher, _)) = known.filter(|(fetcher, _)| target.is_none_or(|(next, _)| next != *fetcher)) {
+                changed.push((fetcher, key, Change::Leave));
+            }
+            match target {
+                Some((fetcher, epoch)) => {
+                    changed.push((fetcher, key, Change::Follow(Arc::clone(partition), epoch)));
+                    state.assigned.insert(key, (fetcher, epoch));
+                }
+                None => drop(state.assigned.remove(&key)),
+            }
+        }
+        let mut by_fetcher: HashMap<FetcherKey, Vec<(PartitionKey, Change)>> = HashMap::new();
+        for (fetcher, key, change) in changed {
+            by_fetcher.entry(fetcher).or_default().push((key, change));
+        }
+        for (fetcher, changes) in by_fetcher {
+            let inbox = state.inboxes.entry(fetcher).or_insert_with(|| {
+                let inbox = Arc::<Inbox>::default();
+                let task = Fetcher::new(fetcher, Arc::clone(&self.context), Arc::clone(&inbox));
+                state.tasks.spawn_on(Task::new(task.run()), &self.runtime);
+                inbox
+            });
+            inbox.changes().extend(changes);
+            inbox.changed.notify_one();
+        }
+    }
+
+    /// Returns a connection to a broker on which no fetcher waits.
+    pub(super) async fn spare_connection(&self, broker_id: i32) -> Result<Connection, String> {
+        self.context.connection(broker_id, u32::MAX).await
+    }
+
+    /// Sends one fetch to a broker.
+    #[doc(hidden)]
+    pub async fn fetch_once(&self, broker_id: i32, request: &FetchRequest) -> Result<FetchResponse, String> {
+        let connection = self.spare_connection(broker_id).await?;
+        connection.send(request).await.map_err(|error| error.to_string())
+    }
+
+    fn number_of(&self, (topic_id, partition): PartitionKey) -> u32 {
+        let spread = u32::from_be_bytes([topic_id.0[0], topic_id.0[1], topic_id.0[2], topic_id.0[3]]);
+        spread.wrapping_add(partition.unsigned_abs()) % self.context.config.num_replica_fetchers.max(1)
+    }
+
+    /// Ends all fetchers.
+    pub async fn stop(&self) {
+        let mut tasks = {
+            let mut state = self.state.lock();
+            state.is_stopped = true;
+            std::mem::take(&mut state.tasks)
+        };
+        tasks.shutdown().await;
+    }
+}
+
+/// A broker in controlled shutdown cannot join an ISR, and the leader would read such a partition for
+/// each of its fetches. Source: `ReplicaManager.applyLocalFollowersDelta`.
+fn is_worth_copying(partition: &Partition, broker_id: i32, is_stopping: bool) -> bool {
+    !is_stopping || partition.registration().isr.contains(&broker_id)
+}
+
+/// One task, which copies some partitions from one leader.
+struct Fetcher {
+    leader: i32,
+    number: u32,
+    disk: u32,
+    context: Arc<Context>,
+    inbox: Arc<Inbox>,
+    copies: Copies,
+    backlog: Backlog,
+    /// The connection of the last fetch, and the registration of the leader to which it was made.
+    lane: Option<(Connection, Arc<BrokerRegistration>)>,
+    /// The number of requests in a row that failed as a whole.
+    failures: u32,
+    /// Present while the leader is of no use.
+    troubles: Option<Troubles>,
+}
+
+impl Fetcher {
+    fn new((leader, number, disk): FetcherKey, context: Arc<Context>, inbox: Arc<Inbox>) -> Fetcher {
+        let copies = Copies::new(leader, Arc::clone(&context.host), context.config.replica_fetch_backoff_ms);
+        Fetcher { leader, number, disk, context, inbox, copies, backlog: Backlog::default(), lane: None, failures: 0, troubles: None }
+    }
+
+    async fn run(mut self) {
+        let inbox = Arc::clone(&self.inbox);
+        loop {
+            self.take_changes();
+            let until_retry = self.copies.retry().map(Duration::from_millis);
+            self.copies.synced().await;
+            if self.copies.session.is_empty() {
+                self.copies.session.begin_again();
+                let pause = if self.backlog.is_empty() { until_retry.unwrap_or(Duration::MAX) } else { Duration::from_millis(1) };
+                let _ = tokio::time::timeout(pause, inbox.more()).await;
+                continue;
+            }
+            let request = self.request(until_retry);
+            let mut lane = self.lane.take();
+            let response = tokio::select! {
+                biased;
+                response = self.fetch(&mut lane, &request) => response,
+                () = self.out_of_patience(&request) => {
+                    self.copies.session.begin_again();
+                    continue;
+                }
+            };
+            self.lane = lane;
+            match response {
+                Ok(response) => self.process(response).await,
+                Err(reason) => self.pause(&reason).await,
+            }
+        }
+    }
+
+    /// Returns when `request` should be given up, because a new partition has waited long enough for
+    /// its response. Apache Kafka and earlier versions of ottla cannot be hurried.
+    async fn out_of_patience(&self, request: &FetchRequest) {
+        self.inbox.more().await;
+        if request.max_wait_ms == 0 {
+            tokio::time::sleep(Duration::from_millis(PROMPT_RESPONSE_MS)).await;
+        } else if let Some(patience_ms) = self.copies.session.patience_ms() {
+            let hurried = Box::pin(async {
+                let replica_state = request.replica_state.clone();
+                let hurry =
+                    FetchRequest { replica_state, session_id: request.session_id, session_epoch: HURRY_EPOCH, ..Default::default() };
+                // Every leader refuses it, so the response says nothing.
+                let _ = self.send(&hurry).await;
+                std::future::pending::<()>().await;
+            });
+            let _ = tokio::time::timeout(Duration::from_millis(patience_ms), hurried).await;
+        }
+    }
+
+    fn take_changes(&mut self) {
+        let changes = std::mem::take(&mut *self.inbox.changes());
+        if changes.is_empty() && self.backlog.is_empty() {
+            return;
+        }
+        // Without a session, each further request would name all partitions again.
+        let limit = if self.copies.session.is_denied() { usize::MAX } else { JOINING_AT_ONCE };
+        for (key, change) in self.backlog.admit(changes, self.context.host.broker_id, limit) {
+            match change {
+                Change::Follow(partition, leader_epoch) => self.copies.follow(key, partition, leader_epoch),
+                Change::Leave => self.copies.leave(key),
+                Change::Resume => self.copies.resume(key),
+            }
+        }
+    }
+
+    fn request(&self, until_retry: Option<Duration>) -> FetchRequest {
+        let Context { host, config, .. } = &*self.context;
+        let max_wait = until_retry.unwrap_or(Duration::MAX).min(Duration::from_millis(config.replica_fetch_wait_max_ms));
+        let max_wait = if self.copies.session.is_opening() || !self.backlog.is_empty() { Duration::ZERO } else { max_wait };
+        let replica_epoch = host.broker_epoch();
+        let mut request = FetchRequest {
+            replica_state: ReplicaState { replica_id: host.broker_id, replica_epoch, ..Default::default() },
+            max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
+            min_bytes: config.replica_fetch_min_bytes,
+            max_bytes: config.replica_fetch_response_max_bytes,
+            ..Default::default()
+        };
+        self.copies.session.fill(&mut request, config.replica_fetch_max_bytes);
+        request
+    }
+
+    /// Sends a request to the leader. The error is the reason for the log.
+    async fn send<R: Request>(&self, request: &R) -> Result<R::Response, String> {
+        self.send_on(&self.connection().await?, request).await
+    }
+
+    async fn send_on<R: Request>(&self, connection: &Connection, request: &R) -> Result<R::Response, String> {
+        let limit = Duration::from_millis(self.context.config.replica_socket_timeout_ms);
+        connection.send_within(request, limit).await.map_err(|error| error.to_string())
+    }
+
+    /// As [`Fetcher::send`], but a steady fetch does not look its connection up again.
+    async fn fetch(
+        &self,
+        lane: &mut Option<(Connection, Arc<BrokerRegistration>)>,
+        request: &FetchRequest,
+    ) -> Result<FetchResponse, String> {
+        let leader = self.context.host.image().cluster.broker(self.leader).cloned();
+        if let Some((connection, known)) = lane
+            && leader.as_ref().is_some_and(|leader| Arc::ptr_eq(leader, known))
+            && !connection.is_closed()
+            && connection.in_flight() == 0
+        {
+            return self.send_on(connection, request).await;
+        }
+        let connection = self.connection().await?;
+        *lane = leader.map(|leader| (connection.clone(), leader));
+        self.send_on(&connection, request).await
+    }
+
+    /// Returns a connection to the leader on which no request waits. There can be one after a
+    /// partition was assigned meanwhile.
+    async fn connection(&self) -> Result<Connection, String> {
+        let fetchers = self.context.config.num_replica_fetchers.max(1);
+        let mut lane = 0;
+        loop {
+            let connection = self.context.connection(self.leader, self.number + (self.disk * MAX_LANES + lane) * fetchers).await?;
+            lane += 1;
+            if connection.in_flight() == 0 || lane == MAX_LANES {
+                return Ok(connection);
+            }
+        }
+    }
+
+    /// Waits after a request that failed as a whole, for the next one to begin another session.
+    async fn pause(&mut self, reason: &str) {
+        self.failures += 1;
+        self.copies.session.begin_again();
+        match self.failures {
+            1 => info!("could not fetch from broker {}, trying again: {reason}", self.leader),
+            _ => debug!("could not fetch from broker {}: {reason}", self.leader),
+        }
+        self.note(Some(reason));
+        let pause_ms = backoff_ms(self.failures, self.context.config.replica_fetch_backoff_ms);
+        let _ = tokio::time::timeout(Duration::from_millis(pause_ms), self.inbox.more()).await;
+    }
+
+    /// Has the log say why the leader is of no use if that lasts, and when it is over.
+    fn note(&mut self, cause: Option<&str>) {
+        if cause.is_none() && self.troubles.is_none() {
+            return;
+        }
+        let (leader, image) = (self.leader, self.context.host.image());
+        let endpoint = image.cluster.broker(leader).and_then(|broker| broker.listener(&self.context.config.inter_broker_listener_name));
+        let address = endpoint.map_or(("", 0), |endpoint| (endpoint.host.as_str(), endpoint.port));
+        if let Some(cause) = cause {
+            self.troubles.get_or_insert_default().failed(address, format!("this broker cannot copy from broker {leader}: {cause}"));
+        } else if let Some(troubles) = self.troubles.take() {
+            troubles.succeeded(address);
+        }
+    }
+
+    async fn process(&mut self, response: FetchResponse) {
+        let error = ErrorCode::from_code(response.error_code);
+        if error != ErrorCode::None {
+            return self.pause(error.name()).await;
+        }
+        self.failures = 0;
+        // A leader that denies this broker does so for each partition.
+        let first = response.responses.first().and_then(|topic| topic.partitions.first());
+        let is_denied = first.is_some_and(|data| data.error_code == ErrorCode::TopicAuthorizationFailed.code());
+        self.note(is_denied.then_some("it denies this node CLUSTER_ACTION"));
+        self.copies.session.confirm(response.session_id);
+        let clock = Arc::clone(&self.context.host.clock);
+        let mut begun_ms = clock.monotonic_ms();
+        let mut unsettled = Unsettled::default();
+        for topic in response.responses {
+            for data in topic.partitions {
+                self.copies.take((topic.topic_id, data.partition_index), &data, &mut unsettled);
+                if clock.monotonic_ms().saturating_sub(begun_ms) >= LONG_WORK_MS {
+                    tokio::task::yield_now().await;
+                    begun_ms = clock.monotonic_ms();
+                }
+            }
+        }
+        for (key, cause) in unsettled.tiered {
+            self.rebuild(key, cause);
+        }
+        for some in unsettled.diverging.chunks(TRUNCATIONS_AT_ONCE) {
+            self.truncate(some).await;
+        }
+        if !unsettled.out_of_range.is_empty() {
+            self.restart(unsettled.out_of_range).await;
+        }
+    }
+
+    /// Has a partition continue after its records in remote storage, while the others are copied.
+    fn rebuild(&mut self, key: PartitionKey, cause: Cause) {
+        let Some((partition, epoch)) = self.copies.followed(key) else { return };
+        let (mut sender, leader) = (self.copies.suspend(key, cause), self.leader);
+        let (context, inbox) = (Arc::clone(&self.context), Arc::clone(&self.inbox));
+        let rebuild = async move {
+            let rebuilder = context.rebuilder.get().ok_or_else(|| "this broker has no remote storage".to_owned())?;
+            let connection = context.connection(leader, u32::MAX - 1).await?;
+            rebuilder.rebuild(Leader { connection, partition, epoch, replica_id: context.host.broker_id }, cause).await
+        };
+        tokio::spawn(Task::new(async move {
+            let outcome = tokio::select! {
+                biased;
+                () = sender.closed() => return,
+                outcome = rebuild => outcome,
+            };
+            let _ = sender.send(outcome);
+            // Any other change ends the suspension too.
+            inbox.changes().entry(key).or_insert(Change::Resume);
+            inbox.changed.notify_one();
+        }));
+    }
+
+    /// Cuts logs that have diverged from the leader's. Each waits for the disk, so they do it side by
+    /// side: a leader can fail while it has a few new records in thousands of partitions.
+    async fn truncate(&mut self, diverging: &[(PartitionKey, EpochEnd)]) {
+        let mut truncations = JoinSet::new();
+        for &(key, leader) in diverging {
+            let Some((partition, leader_epoch)) = self.copies.followed(key) else { continue };
+            debug!("{}: the leader's epoch {} ends at {}", partition.topic_partition(), leader.epoch, leader.end_offset);
+            truncations.spawn_blocking(move || (key, partition.truncate_to_leader(leader_epoch, leader)));
+        }
+        while let Some(truncated) = truncations.join_next().await {
+            // The other partitions go on if one panicked.
+            let Ok((key, position)) = truncated else { continue };
+            self.copies.changed(key, position);
+        }
+    }
+
+    /// Finds out where the leader's logs begin and end whose offsets the followers do not share.
+    async fn restart(&mut self, keys: Vec<PartitionKey>) {
+        let ends = self.list_offsets(&keys, LATEST_TIMESTAMP).await;
+        let starts = self.list_offsets(&keys, EARLIEST_TIMESTAMP).await;
+        for key in keys {
+            let offset = |of: &Offsets| of.get(&key).copied().unwrap_or(Err(ErrorCode::NetworkException));
+            self.copies.restart(key, offset(&starts), offset(&ends));
+        }
+    }
+
+    /// Returns what the leader responds; partitions are missing if it does not respond.
+    async fn list_offsets(&self, keys: &[PartitionKey], timestamp: i64) -> Offsets {
+        let mut request = ListOffsetsRequest { replica_id: self.context.host.broker_id, ..Default::default() };
+        let mut names = HashMap::new();
+        for &(topic_id, partition_index) in keys {
+            let Some((partition, current_leader_epoch)) = self.copies.followed((topic_id, partition_index)) else { continue };
+            let name = &partition.topic_partition().topic;
+            if request.topics.last().is_none_or(|topic| topic.name != *name) {
+                names.insert(name.clone(), topic_id);
+                request.topics.push(ListOffsetsTopic { name: name.clone(), ..Default::default() });
+            }
+            let Some(topic) = request.topics.last_mut() else { continue };
+            topic.partitions.push(ListOffsetsPartition { partition_index, current_leader_epoch, timestamp, ..Default::default() });
+        }
+        let topics = self.send(&request).await.map(|response| response.topics).unwrap_or_else(|reason| {
+            debug!("broker {} does not say where its logs end: {reason}", self.leader);
+            Vec::new()
+        });
+        let mut offsets = Offsets::new();
+        for topic in topics {
+            let Some(&topic_id) = names.get(&topic.name) else { continue };
+            offsets.extend(topic.partitions.into_iter().map(|it| {
+                let error = ErrorCode::from_code(it.error_code);
+                ((topic_id, it.partition_index), if error == ErrorCode::None { Ok(it.offset) } else { Err(error) })
+            }));
+        }
+        offsets
+    }
+}
+
+type Offsets = HashMap<PartitionKey, Result<i64, ErrorCode>>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
+    use ottla_wire::common::clock::SystemClock;
+    use ottla_wire::common::topic_partition::TopicPartition;
+    use ottla_wire::common::uuid::Uuid;
+
+    const TOPIC: Uuid = Uuid::from_u128(1000);
+
+    /// Returns broker 1's replica of a partition that broker 2 leads.
+    fn replica(index: i32, isr: &[i32]) -> Arc<Partition> {
+        let host = Arc::new(Host::new(1, SystemClock::shared(), 1000));
+        let registration = PartitionRegistration {
+            replicas: vec![1, 2],
+            directories: Vec::new(),
+            isr: isr.to_vec(),
+            removing_replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
+            leader: 2,
+            leader_recovery_state: LeaderRecoveryState::Recovered,
+            leader_epoch: 0,
+            partition_epoch: 0,
+        };
+        Arc::new(Partition::new(&host, TopicPartition::new("t", index), TOPIC, Arc::new(registration), None))
+    }
+
+    #[test]
+    fn only_replicas_outside_the_isr_wait_for_their_turn() {
+        let mut backlog = Backlog::default();
+        let mut followed = |changes: Vec<(i32, Change)>| -> Vec<(i32, i32)> {
+            let changes = changes.into_iter().map(|(index, change)| ((TOPIC, index), change)).collect();
+            let epoch = |(key, change): (PartitionKey, Change)| match change {
+                Change::Follow(_, leader_epoch) => Some((key.1, leader_epoch)),
+                Change::Leave | Change::Resume => None,
+            };
+            backlog.admit(changes, 1, 1).into_iter().filter_map(epoch).collect()
+        };
+        let follow = |index: i32, isr: &[i32], leader_epoch: i32| (index, Change::Follow(replica(index, isr), leader_epoch));
+        let first = (0..5).map(|index| follow(index, &[2], 0)).chain([follow(5, &[1, 2], 0)]).collect();
+        assert_eq!(followed(first), [(5, 0), (0, 0)]);
+        // A later change replaces the one that waits.
+        assert_eq!(followed(vec![(1, Change::Leave), follow(2, &[2], 1), follow(3, &[1, 2], 1)]), [(3, 1), (2, 1)]);
+        assert_eq!(followed(Vec::new()), [(4, 0)]);
+        assert!(followed(Vec::new()).is_empty());
+    }
+
+    #[test]
+    fn a_stopping_broker_copies_while_it_is_in_the_isr() {
+        assert!(is_worth_copying(&replica(0, &[1, 2]), 1, true));
+        assert!(!is_worth_copying(&replica(0, &[2]), 1, true));
+        assert!(is_worth_copying(&replica(0, &[2]), 1, false));
+    }
+}

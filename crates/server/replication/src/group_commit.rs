@@ -1,0 +1,178 @@
+//! Runs the syncs that `flush.messages` and `flush.ms` ask for, on threads that may block.
+//!
+//! A partition has at most one sync under way. All appends that arrive meanwhile share the next one,
+//! so a busy partition needs no more syncs than a disk can do in a row. The syncs of different
+//! partitions overlap, so that a file system can commit its journal once for all of them.
+//!
+//! Invariant: a partition with a sync that is due is never idle; see [`Partition::awaits_sync`].
+//! Invariant: a log directory that hangs delays no sync in another directory.
+//!
+//! Differs: Kafka syncs inside each append, under the log's lock. It looks at `flush.ms` only every
+//! `log.flush.scheduler.interval.ms`, which is never by default.
+
+use std::collections::{HashMap, VecDeque};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ottla_log::internal::Task;
+use ottla_log::storage::log::{Log, Syncer};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::internal::sync::Mutex;
+use tokio::runtime::Handle;
+
+use super::partition::Partition;
+
+/// The most threads that sync for one log directory.
+const THREADS: usize = 32;
+/// The time of a flush that is not planned.
+const UNPLANNED: u64 = u64::MAX;
+
+/// The syncs of all partitions of a broker. It has no threads while there is nothing to sync.
+pub(crate) struct GroupCommit {
+    /// Without a runtime each log syncs inside its appends.
+    runtime: Option<Handle>,
+    clock: Arc<dyn Clock>,
+    queues: Mutex<HashMap<PathBuf, Arc<Queue>>>,
+}
+
+impl GroupCommit {
+    /// Returns a group commit that runs on the caller's runtime.
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> GroupCommit {
+        GroupCommit { runtime: Handle::try_current().ok(), clock, queues: Mutex::default() }
+    }
+
+    /// Takes over the syncs of the partition's present log, if its config asks for any. Called
+    /// whenever the partition has got another log or another config.
+    pub(crate) fn serve(&self, partition: &Arc<Partition>) {
+        let (Some(runtime), Some(log)) = (&self.runtime, partition.log().ok().filter(|log| log.has_flush_settings())) else { return };
+        let mut log_dir = log.dir();
+        log_dir.pop();
+        let new_queue = || Arc::new(Queue { runtime: runtime.clone(), clock: Arc::clone(&self.clock), state: Mutex::default() });
+        let queue = Arc::clone(self.queues.lock().entry(log_dir).or_insert_with(new_queue));
+        let timer = Arc::new(FlushTimer { queue: Arc::clone(&queue), log: Arc::downgrade(&log), at_ms: AtomicU64::new(UNPLANNED) });
+        log.sync_by(Arc::new(PartitionSyncer { queue, partition: Arc::downgrade(partition), timer }));
+    }
+}
+
+/// Puts what one log asks for into the queue of its directory.
+struct PartitionSyncer {
+    queue: Arc<Queue>,
+    partition: Weak<Partition>,
+    timer: Arc<FlushTimer>,
+}
+
+impl Syncer for PartitionSyncer {
+    fn sync_soon(&self) {
+        if let Some(partition) = self.partition.upgrade().filter(|partition| partition.want_sync()) {
+            self.queue.push(Job::Sync(partition));
+        }
+    }
+
+    fn flush_within(&self, delay_ms: u64) {
+        self.timer.plan(delay_ms);
+    }
+}
+
+/// Flushes one log when its `flush.ms` has passed.
+struct FlushTimer {
+    queue: Arc<Queue>,
+    log: Weak<Log>,
+    /// The monotonic time of the flush that is planned or under way.
+    at_ms: AtomicU64,
+}
+
+impl FlushTimer {
+    fn plan(self: &Arc<Self>, delay_ms: u64) {
+        let at_ms = self.queue.clock.monotonic_ms().saturating_add(delay_ms);
+        if at_ms < self.at_ms.fetch_min(at_ms, Ordering::SeqCst) {
+            let timer = Arc::clone(self);
+            self.queue.runtime.spawn(Task::new(async move {
+                tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+                timer.queue.push(Job::Flush(Arc::clone(&timer)));
+            }));
+        }
+    }
+
+    fn flush(self: &Arc<Self>) {
+        let Some(log) = self.log.upgrade() else { return };
+        let (begun_ms, end_offset) = (self.queue.clock.monotonic_ms(), log.log_end_offset());
+        // A failure has already taken the directory offline.
+        let _ = log.flush();
+        self.at_ms.store(UNPLANNED, Ordering::SeqCst);
+        if log.log_end_offset() != end_offset {
+            // The appends during the flush have planned no other.
+            let taken_ms = self.queue.clock.monotonic_ms().saturating_sub(begun_ms);
+            self.plan(log.config().flush_ms.max(0).cast_unsigned().saturating_sub(taken_ms));
+        }
+    }
+}
+
+enum Job {
+    /// For `flush.messages`.
+    Sync(Arc<Partition>),
+    /// For `flush.ms`.
+    Flush(Arc<FlushTimer>),
+}
+
+impl Job {
+    /// Returns the job if it must run again.
+    fn run(self) -> Option<Job> {
+        match self {
+            Job::Sync(partition) => partition.sync().then_some(Job::Sync(partition)),
+            Job::Flush(timer) => {
+                timer.flush();
+                None
+            }
+        }
+    }
+}
+
+/// The syncs of one log directory.
+struct Queue {
+    runtime: Handle,
+    clock: Arc<dyn Clock>,
+    state: Mutex<QueueState>,
+}
+
+#[derive(Default)]
+struct QueueState {
+    jobs: VecDeque<Job>,
+    threads: usize,
+}
+
+impl Queue {
+    fn push(self: &Arc<Self>, job: Job) {
+        {
+            let mut state = self.state.lock();
+            state.jobs.push_back(job);
+            if state.threads == THREADS {
+                return;
+            }
+            state.threads += 1;
+        }
+        let queue = Arc::clone(self);
+        self.runtime.spawn_blocking(move || queue.work());
+    }
+
+    fn work(&self) {
+        let mut again = None;
+        loop {
+            let job = {
+                let mut state = self.state.lock();
+                // It goes to the end, so that busy partitions do not keep others waiting.
+                state.jobs.extend(again);
+                let Some(job) = state.jobs.pop_front() else {
+                    state.threads -= 1;
+                    return;
+                };
+                job
+            };
+            again = job.run();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

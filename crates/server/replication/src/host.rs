@@ -1,0 +1,154 @@
+//! What all partitions of a broker share: who the broker is, the metadata that it knows, its limits,
+//! and the partitions whose leader wants another ISR.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, MutexGuard, OnceLock};
+
+use ottla_log::metadata::image::MetadataImage;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::{Mutex, RwLock};
+use tokio::sync::Notify;
+
+use super::counters::Counters;
+use super::damage::Repairs;
+use super::throttle::{Side, Throttle};
+
+/// The broker that the partitions are on.
+pub struct Host {
+    pub broker_id: i32,
+    pub clock: Arc<dyn Clock>,
+    /// `replica.lag.time.max.ms`.
+    pub max_lag_ms: u64,
+    /// Limits what followers copy from this broker.
+    pub leader_throttle: Throttle,
+    /// Limits what this broker copies from leaders.
+    pub follower_throttle: Throttle,
+    #[doc(hidden)]
+    pub counters: Counters,
+    #[doc(hidden)]
+    pub repairs: Repairs,
+    image: RwLock<Arc<MetadataImage>>,
+    /// The id of this process in the broker's registration, if it waits for one.
+    incarnation_id: OnceLock<Uuid>,
+    is_registered: AtomicBool,
+    broker_epoch: AtomicI64,
+    isr_changes: Mutex<BTreeSet<TopicPartition>>,
+    isr_changes_wanted: Notify,
+    /// A partition may have no log.
+    lacks_log: AtomicBool,
+    behind: Mutex<BTreeSet<TopicPartition>>,
+    wanted_uploads: Mutex<BTreeSet<TopicPartition>>,
+}
+
+impl Host {
+    pub fn new(broker_id: i32, clock: Arc<dyn Clock>, max_lag_ms: u64) -> Host {
+        Host {
+            broker_id,
+            clock,
+            max_lag_ms,
+            leader_throttle: Throttle::new(Side::Leader),
+            follower_throttle: Throttle::new(Side::Follower),
+            counters: Counters::default(),
+            repairs: Repairs::default(),
+            image: RwLock::default(),
+            incarnation_id: OnceLock::new(),
+            is_registered: AtomicBool::new(true),
+            broker_epoch: AtomicI64::new(-1),
+            isr_changes: Mutex::default(),
+            isr_changes_wanted: Notify::new(),
+            lacks_log: AtomicBool::new(false),
+            behind: Mutex::default(),
+            wanted_uploads: Mutex::default(),
+        }
+    }
+
+    /// Returns the partitions for which work was left because their disk was stalled.
+    pub(super) fn behind(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
+        self.behind.lock()
+    }
+
+    /// Has the partition looked at again as soon as its disk answers or has failed.
+    pub(super) fn put_off(&self, topic_partition: &TopicPartition) {
+        self.behind().insert(topic_partition.clone());
+    }
+
+    /// Notes that a tiered partition has a new follower, which would rather skip the active segment.
+    pub(super) fn want_upload(&self, topic_partition: &TopicPartition) {
+        self.wanted_uploads.lock().insert(topic_partition.clone());
+    }
+
+    pub(super) fn take_wanted_uploads(&self) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut *self.wanted_uploads.lock())
+    }
+
+    /// Returns the newest image. The partitions may not know all of it yet.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        Arc::clone(&self.image.read())
+    }
+
+    /// Has this broker lead and follow only while the image contains its registration with this id.
+    /// Older metadata can still name it as a leader from before its restart. If it has lost records
+    /// since, it would write others under the same leader epoch, and followers could not tell them
+    /// apart. And what the metadata says of another process with the same broker id is not about the
+    /// logs here.
+    pub fn await_registration(&self, incarnation_id: Uuid) {
+        if self.incarnation_id.set(incarnation_id).is_ok() {
+            self.is_registered.store(false, Ordering::Release);
+        }
+    }
+
+    /// Returns whether this process is the registered one, and so may lead and follow partitions.
+    #[doc(hidden)]
+    pub fn is_registered(&self) -> bool {
+        self.is_registered.load(Ordering::Acquire)
+    }
+
+    /// Returns the epoch of this process's last registration, and never that of another process
+    /// (KIP-903).
+    pub(crate) fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the image changes [`Host::is_registered`].
+    pub(crate) fn set_image(&self, image: &Arc<MetadataImage>) -> bool {
+        self.leader_throttle.update(image, self.broker_id);
+        self.follower_throttle.update(image, self.broker_id);
+        *self.image.write() = Arc::clone(image);
+        let incarnation_id = self.incarnation_id.get();
+        let own = image.cluster.broker(self.broker_id).filter(|broker| incarnation_id.is_none_or(|id| *id == broker.incarnation_id));
+        if let Some(own) = own {
+            self.broker_epoch.store(own.epoch, Ordering::Release);
+        }
+        let is_registered = own.is_some() || incarnation_id.is_none();
+        self.is_registered.swap(is_registered, Ordering::AcqRel) != is_registered
+    }
+
+    /// Notes that a partition, which can be found among the replicas already, has no log.
+    pub(super) fn note_missing_log(&self) {
+        self.lacks_log.store(true, Ordering::Release);
+    }
+
+    /// Returns whether a missing log was noted since the last call.
+    pub(super) fn take_missing_log(&self) -> bool {
+        self.lacks_log.swap(false, Ordering::AcqRel)
+    }
+
+    /// Notes that the leader of a partition wants another ISR.
+    pub(crate) fn want_isr_change(&self, partition: &TopicPartition) {
+        self.isr_changes.lock().insert(partition.clone());
+        self.isr_changes_wanted.notify_one();
+    }
+
+    /// Returns the partitions that were noted since the last call.
+    pub(crate) fn take_isr_changes(&self) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut *self.isr_changes.lock())
+    }
+
+    /// Waits until a partition is noted.
+    pub(crate) async fn isr_change_wanted(&self) {
+        self.isr_changes_wanted.notified().await;
+    }
+}

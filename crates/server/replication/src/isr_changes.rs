@@ -1,0 +1,202 @@
+//! Asks the controller for the ISRs that the leaders on this broker want: all wanted changes in one
+//! request, and one request at a time. Source: `AlterPartitionManager`.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_log::metadata::image::LeaderRecoveryState;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use ottla_wire::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response};
+use tokio::time::MissedTickBehavior;
+use tracing::{debug, warn};
+
+use super::detour::{self, Work};
+use super::host::Host;
+use super::leader::IsrChange;
+use super::partition::{AcceptedIsr, Partition};
+use super::replicas::Replicas;
+
+/// How long to wait after the controller has refused a whole request.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// Sends the changes until the future is dropped, and looks for followers that have fallen behind.
+/// `alter_partition` adds this broker's epoch to a request, sends it to the active controller and
+/// returns the response.
+pub async fn run<R>(replicas: &Replicas, alter_partition: impl Fn(AlterPartitionRequest) -> R)
+where
+    R: Future<Output = AlterPartitionResponse>,
+{
+    let host = replicas.host();
+    let mut check = tokio::time::interval(Duration::from_millis((host.max_lag_ms / 2).max(1)));
+    check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            biased;
+            () = host.isr_change_wanted() => {}
+            _ = check.tick() => shrink(replicas),
+        }
+        let changes = pending_changes(replicas);
+        if changes.is_empty() {
+            continue;
+        }
+        let response = alter_partition(request(host.broker_id, &changes)).await;
+        if take_response(host, &changes, &response) {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+/// The ISRs that one request asks for.
+type Changes = Vec<(Arc<Partition>, IsrChange)>;
+
+/// Takes the controller's response to `changes`. Returns whether some of them must be asked for again,
+/// after a pause.
+fn take_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartitionResponse) -> bool {
+    let error = ErrorCode::from_code(response.error_code);
+    let results = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let made = results.filter(|result| error == ErrorCode::None && result.error_code == ErrorCode::None.code()).count();
+    host.counters.failed_isr_updates.fetch_add(changes.len().saturating_sub(made) as u64, Ordering::Relaxed);
+    if error != ErrorCode::None {
+        debug!("the controller refused to change {} partitions: {}", changes.len(), error.name());
+        changes.iter().for_each(|(partition, _)| host.want_isr_change(partition.topic_partition()));
+        return true;
+    }
+    let results = changes.iter().map(|(partition, change)| (Arc::clone(partition), (change.clone(), result_of(response, partition))));
+    let repeated = for_each(host, results, |partition, (change, result)| {
+        result.clone().is_none_or(|result| partition.end_isr_change(change, result)).then(|| Arc::clone(partition))
+    });
+    if let Some(first) = repeated.first() {
+        warn!(partitions = repeated.len(), first = %first.topic_partition(), "the controller has not changed some ISRs, asking again");
+    }
+    for partition in &repeated {
+        host.want_isr_change(partition.topic_partition());
+    }
+    !repeated.is_empty()
+}
+
+fn pending_changes(replicas: &Replicas) -> Changes {
+    let wanted = replicas.host().take_isr_changes().into_iter();
+    let wanted = wanted.filter_map(|wanted| Some((replicas.partition(&wanted.topic, wanted.partition).ok()?, ())));
+    for_each(replicas.host(), wanted, |partition, ()| Some((Arc::clone(partition), partition.pending_isr_change()?)))
+}
+
+fn shrink(replicas: &Replicas) {
+    let lagging = replicas.take_lagging().into_iter().map(|partition| (partition, ()));
+    for_each(replicas.host(), lagging, |partition, ()| {
+        partition.maybe_shrink_isr();
+        None::<()>
+    });
+}
+
+/// Returns what `work` returns for the partitions whose disks answer. The others are looked at again
+/// later. Their followers lag through no fault of their own, and must stay eligible to take over.
+fn for_each<A: Send + Sync + 'static, T: Send + 'static>(
+    host: &Arc<Host>,
+    partitions: impl Iterator<Item = (Arc<Partition>, A)>,
+    work: fn(&Arc<Partition>, &A) -> Option<T>,
+) -> Vec<T> {
+    detour::run_all(OnPartition { host: Arc::clone(host), work }, partitions.collect()).into_iter().flatten().collect()
+}
+
+struct OnPartition<A, T> {
+    host: Arc<Host>,
+    work: fn(&Arc<Partition>, &A) -> Option<T>,
+}
+
+impl<A: Send + Sync + 'static, T: Send + 'static> Work for OnPartition<A, T> {
+    type Item = (Arc<Partition>, A);
+    type Output = Option<T>;
+
+    fn run(&self, (partition, argument): &Self::Item) -> Option<T> {
+        if partition.is_stalled() {
+            self.host.put_off(partition.topic_partition());
+            return None;
+        }
+        (self.work)(partition, argument)
+    }
+
+    fn end_late(&self, (partition, _): &Self::Item) {
+        self.host.put_off(partition.topic_partition());
+    }
+}
+
+/// Returns the request for `changes`, without this broker's epoch.
+fn request(broker_id: i32, changes: &Changes) -> AlterPartitionRequest {
+    let mut request = AlterPartitionRequest { broker_id, ..Default::default() };
+    for (partition, change) in changes {
+        let topic_id = partition.topic_id();
+        if request.topics.last().is_none_or(|topic| topic.topic_id != topic_id) {
+            request.topics.push(TopicData { topic_id, ..Default::default() });
+        }
+        let Some(topic) = request.topics.last_mut() else { continue };
+        let member = |&(broker_id, broker_epoch): &(i32, i64)| BrokerState { broker_id, broker_epoch, ..Default::default() };
+        topic.partitions.push(PartitionData {
+            partition_index: partition.topic_partition().partition,
+            leader_epoch: change.leader_epoch,
+            new_isr_with_epochs: change.isr.iter().map(member).collect(),
+            // A leader that was elected uncleanly has recovered when it leads.
+            leader_recovery_state: LeaderRecoveryState::Recovered.code(),
+            partition_epoch: change.partition_epoch,
+            ..Default::default()
+        });
+    }
+    request
+}
+
+fn result_of(response: &AlterPartitionResponse, partition: &Partition) -> Option<Result<AcceptedIsr, ErrorCode>> {
+    let topic = response.topics.iter().find(|topic| topic.topic_id == partition.topic_id())?;
+    let found = topic.partitions.iter().find(|it| it.partition_index == partition.topic_partition().partition)?;
+    Some(accepted(found))
+}
+
+fn accepted(data: &alter_partition_response::PartitionData) -> Result<AcceptedIsr, ErrorCode> {
+    match ErrorCode::from_code(data.error_code) {
+        ErrorCode::None => Ok(AcceptedIsr {
+            isr: data.isr.clone(),
+            leader_epoch: data.leader_epoch,
+            partition_epoch: data.partition_epoch,
+            leader_recovery_state: LeaderRecoveryState::from_code(data.leader_recovery_state).ok_or(ErrorCode::UnknownServerError)?,
+        }),
+        error => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_log::metadata::image::PartitionRegistration;
+    use ottla_wire::common::clock::SystemClock;
+    use ottla_wire::common::topic_partition::TopicPartition;
+    use ottla_wire::common::uuid::Uuid;
+
+    #[test]
+    fn a_change_that_the_controller_has_not_made_is_counted() {
+        let (host, topic_id) = (Arc::new(Host::new(1, SystemClock::shared(), 1000)), Uuid::from_u128(1000));
+        let registration = PartitionRegistration {
+            replicas: vec![1, 2],
+            directories: Vec::new(),
+            isr: vec![1, 2],
+            removing_replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
+            leader: 1,
+            leader_recovery_state: LeaderRecoveryState::Recovered,
+            leader_epoch: 0,
+            partition_epoch: 0,
+        };
+        let partition = Arc::new(Partition::new(&host, TopicPartition::new("t", 0), topic_id, Arc::new(registration), None));
+        let changes: Changes = vec![(partition, IsrChange { leader_epoch: 0, partition_epoch: 0, isr: vec![(1, -1)] })];
+        let failed_after = |of_request: ErrorCode, of_partition: ErrorCode| {
+            let partitions = vec![alter_partition_response::PartitionData { error_code: of_partition.code(), ..Default::default() }];
+            let topics = vec![alter_partition_response::TopicData { topic_id, partitions, ..Default::default() }];
+            take_response(&host, &changes, &AlterPartitionResponse { error_code: of_request.code(), topics, ..Default::default() });
+            host.counters.failed_isr_updates.load(Ordering::Relaxed)
+        };
+        assert_eq!(failed_after(ErrorCode::None, ErrorCode::None), 0);
+        assert_eq!(failed_after(ErrorCode::None, ErrorCode::IneligibleReplica), 1);
+        assert_eq!(failed_after(ErrorCode::NotController, ErrorCode::None), 2);
+    }
+}

@@ -1,0 +1,267 @@
+//! The follower's end of an incremental fetch session (KIP-227): what the leader knows of the wanted
+//! partitions, and so what the next request must say. Pure. Source: `FetchSessionHandler`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::internal::FetchOrder;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::FetchRequest;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+
+use super::follower::Position;
+
+/// A topic's id and a partition's number.
+pub type PartitionKey = (Uuid, i32);
+
+/// The session id of a request without a session.
+const NO_SESSION: i32 = 0;
+/// The session epoch of a request that begins a session.
+const INITIAL_EPOCH: i32 = 0;
+/// No session ever has this epoch, so every leader refuses a request with it and leaves the session
+/// as it is. An ottla leader also responds at once to the session's request that waits.
+#[doc(hidden)]
+pub const HURRY_EPOCH: i32 = -2;
+/// A session with at most so many partitions is cheap to begin again.
+const SMALL_SESSION: usize = 100;
+
+/// The replica id of a reader that followers serve too, in any version.
+#[doc(hidden)]
+pub const DEBUGGING_REPLICA: i32 = -2;
+
+/// The wanted partitions, and the session in which the leader remembers them.
+#[derive(Debug, Default)]
+pub struct LeaderSession {
+    id: i32,
+    /// The epoch of the next request.
+    epoch: i32,
+    /// The leader's last response came without a session.
+    is_denied: bool,
+    wanted: BTreeMap<PartitionKey, Wanted>,
+    /// The partitions of which the leader must hear.
+    untold: BTreeSet<PartitionKey>,
+    /// The partitions that the leader must forget.
+    forgotten: BTreeSet<PartitionKey>,
+    /// The order in which partitions enter the leader's session. A partition that is forgotten for a
+    /// while, as by a throttle, keeps its place.
+    pub(crate) order: FetchOrder<PartitionKey>,
+    /// Some of `untold` are new to the leader's session, which adds them in the request's order.
+    has_new: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Wanted {
+    leader_epoch: i32,
+    position: Position,
+}
+
+impl LeaderSession {
+    /// Fetches a partition from this position on.
+    pub fn want(&mut self, key: PartitionKey, leader_epoch: i32, position: Position) {
+        let wanted = Wanted { leader_epoch, position };
+        let known = self.wanted.insert(key, wanted);
+        if known.is_none() {
+            self.order.join(&key);
+            self.has_new = true;
+        }
+        if known != Some(wanted) {
+            self.untold.insert(key);
+        }
+        self.forgotten.remove(&key);
+    }
+
+    pub fn forget(&mut self, key: PartitionKey) {
+        if self.wanted.remove(&key).is_some() {
+            // The leader may know an earlier position. If it knows none, it ignores this.
+            self.untold.remove(&key);
+            self.forgotten.insert(key);
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.wanted.is_empty()
+    }
+
+    /// Returns whether the leader's last response came without a session.
+    pub(crate) fn is_denied(&self) -> bool {
+        self.is_denied
+    }
+
+    /// Returns whether the next request begins a large session. It should not wait at the leader,
+    /// because only a request within a session can be hurried.
+    pub(crate) fn is_opening(&self) -> bool {
+        self.epoch == INITIAL_EPOCH && !self.is_denied && self.wanted.len() > SMALL_SESSION
+    }
+
+    /// Returns how long a response that the leader was asked to hurry is worth waiting for, which
+    /// grows with the cost of another session. Returns `None` if there is no large session to keep.
+    pub(crate) fn patience_ms(&self) -> Option<u64> {
+        (self.epoch != INITIAL_EPOCH && self.wanted.len() > SMALL_SESSION).then_some(20 + self.wanted.len() as u64 / 100)
+    }
+
+    pub fn position(&self, key: PartitionKey) -> Option<Position> {
+        self.wanted.get(&key).map(|wanted| wanted.position)
+    }
+
+    /// Sets the fields of a request that say what to fetch.
+    pub fn fill(&self, request: &mut FetchRequest, partition_max_bytes: i32) {
+        (request.session_id, request.session_epoch) = (self.id, self.epoch);
+        let mut add = |&(topic_id, partition): &PartitionKey, wanted: &Wanted| {
+            if request.topics.last().is_none_or(|topic| topic.topic_id != topic_id) {
+                request.topics.push(FetchTopic { topic_id, ..Default::default() });
+            }
+            let Some(topic) = request.topics.last_mut() else { return };
+            topic.partitions.push(FetchPartition {
+                partition,
+                current_leader_epoch: wanted.leader_epoch,
+                fetch_offset: wanted.position.fetch_offset,
+                last_fetched_epoch: wanted.position.last_fetched_epoch,
+                log_start_offset: wanted.position.log_start_offset,
+                partition_max_bytes,
+                ..Default::default()
+            });
+        };
+        let is_full = self.epoch == INITIAL_EPOCH;
+        let untold = self.untold.iter().filter_map(|key| self.wanted.get_key_value(key));
+        if is_full || self.has_new {
+            let mut named: Vec<_> = if is_full { self.wanted.iter().collect() } else { untold.collect() };
+            self.order.sort(&mut named, |(key, _)| key);
+            named.into_iter().for_each(|(key, wanted)| add(key, wanted));
+        } else {
+            untold.for_each(|(key, wanted)| add(key, wanted));
+        }
+        if is_full {
+            return;
+        }
+        for &(topic_id, partition) in &self.forgotten {
+            match request.forgotten_topics_data.last_mut().filter(|topic| topic.topic_id == topic_id) {
+                Some(topic) => topic.partitions.push(partition),
+                None => request.forgotten_topics_data.push(ForgottenTopic { topic_id, partitions: vec![partition], ..Default::default() }),
+            }
+        }
+    }
+
+    /// Notes that the leader has responded to the last request, in a session with this id.
+    pub fn confirm(&mut self, session_id: i32) {
+        self.untold.clear();
+        self.has_new = false;
+        self.forgotten.clear();
+        self.epoch = match session_id {
+            NO_SESSION => INITIAL_EPOCH,
+            _ => self.epoch.checked_add(1).unwrap_or(1),
+        };
+        self.id = session_id;
+        self.is_denied = session_id == NO_SESSION;
+    }
+
+    /// Begins another session with the next request, because it is not known what the leader has
+    /// heard. The request still names the old session, so that the leader ends it.
+    pub fn begin_again(&mut self) {
+        self.epoch = INITIAL_EPOCH;
+        self.forgotten.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TOPIC: Uuid = Uuid::from_u128(7);
+
+    fn at(fetch_offset: i64) -> Position {
+        Position { fetch_offset, last_fetched_epoch: 1, log_start_offset: 0 }
+    }
+
+    /// A session, the offsets asked for and the forgotten partitions.
+    type Asked = ((i32, i32), Vec<(i32, i64)>, Vec<i32>);
+
+    fn request(session: &LeaderSession) -> Asked {
+        let mut request = FetchRequest::default();
+        session.fill(&mut request, 100);
+        let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+        (
+            (request.session_id, request.session_epoch),
+            partitions.map(|it| (it.partition, it.fetch_offset)).collect(),
+            request.forgotten_topics_data.iter().flat_map(|topic| topic.partitions.clone()).collect(),
+        )
+    }
+
+    #[test]
+    fn only_news_is_sent_in_a_session() {
+        let mut session = LeaderSession::default();
+        session.want((TOPIC, 0), 1, at(5));
+        session.want((TOPIC, 1), 1, at(6));
+        assert_eq!(request(&session), ((0, 0), vec![(0, 5), (1, 6)], vec![]));
+        session.confirm(77);
+        assert_eq!(request(&session), ((77, 1), vec![], vec![]));
+        session.want((TOPIC, 0), 1, at(5));
+        session.want((TOPIC, 1), 1, at(9));
+        assert_eq!(request(&session), ((77, 1), vec![(1, 9)], vec![]));
+        session.confirm(77);
+        session.forget((TOPIC, 0));
+        assert_eq!(request(&session), ((77, 2), vec![], vec![0]));
+        // Back before the leader was told.
+        session.want((TOPIC, 0), 1, at(5));
+        assert_eq!(request(&session), ((77, 2), vec![(0, 5)], vec![]));
+    }
+
+    #[test]
+    fn a_partition_is_forgotten_whose_new_position_is_untold() {
+        let mut session = LeaderSession::default();
+        session.want((TOPIC, 0), 1, at(5));
+        session.confirm(77);
+        session.want((TOPIC, 0), 1, at(9));
+        session.forget((TOPIC, 0));
+        assert_eq!(request(&session), ((77, 1), vec![], vec![0]));
+    }
+
+    #[test]
+    fn without_a_session_every_request_names_all_partitions() {
+        let mut session = LeaderSession::default();
+        session.want((TOPIC, 0), 1, at(5));
+        session.confirm(0);
+        assert_eq!(request(&session), ((0, 0), vec![(0, 5)], vec![]));
+    }
+
+    #[test]
+    fn a_partition_that_got_no_records_is_named_first() {
+        // Without a session, and when a throttle has taken the partitions out of one.
+        for session_id in [NO_SESSION, 77] {
+            let mut session = LeaderSession::default();
+            (0..3).for_each(|partition| session.want((TOPIC, partition), 1, at(5)));
+            session.confirm(session_id);
+            [0, 2].iter().for_each(|&partition| session.order.move_to_end(&(TOPIC, partition)));
+            (0..3).for_each(|partition| session.forget((TOPIC, partition)));
+            (0..3).for_each(|partition| session.want((TOPIC, partition), 1, at(5)));
+            assert_eq!(request(&session).1, [(1, 5), (0, 5), (2, 5)]);
+        }
+    }
+
+    #[test]
+    fn only_a_large_session_is_worth_a_wait() {
+        let mut session = LeaderSession::default();
+        let state = |session: &LeaderSession| (session.is_opening(), session.patience_ms());
+        session.want((TOPIC, 0), 1, at(5));
+        assert_eq!(state(&session), (false, None));
+        session.confirm(77);
+        assert_eq!(state(&session), (false, None));
+        (0..1000).for_each(|partition| session.want((TOPIC, partition), 1, at(5)));
+        assert_eq!(state(&session), (false, Some(30)));
+        session.begin_again();
+        assert_eq!(state(&session), (true, None));
+        session.confirm(NO_SESSION);
+        assert_eq!(state(&session), (false, None), "requests that never wait would spin");
+    }
+
+    #[test]
+    fn another_session_ends_the_old_one() {
+        let mut session = LeaderSession::default();
+        session.want((TOPIC, 0), 1, at(5));
+        session.confirm(77);
+        session.forget((TOPIC, 0));
+        session.want((TOPIC, 1), 1, at(6));
+        session.begin_again();
+        assert_eq!(request(&session), ((77, 0), vec![(1, 6)], vec![]));
+        session.confirm(78);
+        assert_eq!(request(&session), ((78, 1), vec![], vec![]));
+    }
+}

@@ -1,0 +1,612 @@
+//! One partition with a replica on this broker: its leadership, its log, its high watermark, and
+//! the requests that wait for it. Source: Kafka's `Partition`.
+//!
+//! Invariants:
+//! - Only the leader appends for clients, under the leader epoch from the metadata.
+//! - The high watermark advances when every in-sync replica has the records. If this broker is
+//!   alone in the ISR, that is at once.
+//! - Every change of the high watermark, the leadership or the log itself wakes the waiters. All but
+//!   the high watermark wake the followers too. Fetch sessions rely on both, because they do not
+//!   read a partition again before it wakes them.
+//! - A partition with one replica pays for no others: it has no [`Followers`].
+//!
+//! Locks, in the order in which they are taken: the state, the followers' progress or the gaps, the
+//! log. A read lock of the state keeps the leader epoch as it is; appends and fetches do not exclude
+//! each other there. No request is sent under a lock.
+//!
+//! A record below the high watermark is *replicated*, and a client that waits for `acks=all` gets
+//! its response then. That does not mean that it is on disk: as with Kafka's defaults, a power cut
+//! on all in-sync replicas can lose records that were not synced yet. With `flush.messages=1` it
+//! does, because then no replica counts a record before its sync.
+
+mod agreement;
+mod following;
+mod isr;
+mod reads;
+mod stalls;
+mod state_lock;
+#[doc(hidden)]
+pub mod succession;
+mod syncs;
+mod tiering;
+
+use std::num::NonZeroU32;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
+
+use ottla_log::metadata::image::{ClusterImage, PartitionRegistration};
+use ottla_log::storage::errors::{AppendError, StorageError};
+use ottla_log::storage::inflate::Content;
+use ottla_log::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, Log, VerificationGuard};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::counters::CopyState;
+use super::gaps::Gaps;
+use super::host::Host;
+use super::leader::{Followers, Moment};
+use super::replica_log::ReplicaLog;
+use super::waiters::{Registration, Waiter, WaiterSet};
+use agreement::Agreement;
+pub use following::FetchedRecords;
+pub use isr::AcceptedIsr;
+pub use reads::{FetchOutcome, FetchParams};
+use state_lock::StateLock;
+use syncs::SyncState;
+#[doc(hidden)]
+pub use tiering::Inheritance;
+use tiering::Standing;
+
+/// Why a partition refused an append.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum PartitionAppendError {
+    /// This broker does not lead the partition, has no log for it, or has too few in-sync replicas;
+    /// the code says which.
+    #[error("{}", .0.message())]
+    Refused(ErrorCode),
+    /// The log refused the append.
+    #[error(transparent)]
+    Log(#[from] AppendError),
+}
+
+impl PartitionAppendError {
+    /// Returns the error code for the response.
+    pub fn error_code(&self) -> ErrorCode {
+        match self {
+            PartitionAppendError::Refused(code) => *code,
+            PartitionAppendError::Log(error) => append_error_code(error),
+        }
+    }
+}
+
+/// Returns the error code for a log's refusal.
+fn append_error_code(error: &AppendError) -> ErrorCode {
+    match error {
+        AppendError::Storage(_) => ErrorCode::KafkaStorageError,
+        AppendError::CorruptMessage(_) => ErrorCode::CorruptMessage,
+        AppendError::InvalidRecord { .. } => ErrorCode::InvalidRecord,
+        AppendError::InvalidTimestamp { .. } => ErrorCode::InvalidTimestamp,
+        AppendError::MessageTooLarge(_) => ErrorCode::MessageTooLarge,
+        AppendError::RecordListTooLarge(_) => ErrorCode::RecordListTooLarge,
+        AppendError::UnsupportedForMessageFormat(_) => ErrorCode::UnsupportedForMessageFormat,
+        AppendError::UnsupportedCompressionType(_) => ErrorCode::UnsupportedCompressionType,
+        AppendError::OutOfOrderSequence(_) => ErrorCode::OutOfOrderSequenceNumber,
+        AppendError::InvalidProducerEpoch(_) => ErrorCode::InvalidProducerEpoch,
+        AppendError::InvalidTxnState(_) => ErrorCode::InvalidTxnState,
+        AppendError::TransactionCoordinatorFenced(_) => ErrorCode::TransactionCoordinatorFenced,
+        AppendError::UnexpectedAppendOffset(_) => ErrorCode::UnknownServerError,
+    }
+}
+
+/// The replica of one partition on this broker.
+pub struct Partition<L = Log> {
+    host: Arc<Host>,
+    topic_partition: TopicPartition,
+    topic_id: Uuid,
+    waiters: Arc<WaiterSet>,
+    /// The fetches of followers, which read to the log's end.
+    follower_waiters: Arc<WaiterSet>,
+    sync_state: SyncState,
+    /// Set after each change that can leave a follower or the high watermark behind the log's end.
+    may_lag: AtomicBool,
+    /// Clients may not append, because uploads need the disk's last space.
+    pub(super) spares_disk: AtomicBool,
+    /// 0 for no limit.
+    max_decompressed_message_bytes: AtomicU32,
+    state: StateLock<State<L>>,
+    gaps: Mutex<Gaps>,
+    pub(super) agreement: Agreement,
+    #[doc(hidden)]
+    pub copy_state: CopyState,
+}
+
+struct State<L> {
+    /// None while its log directory is offline.
+    log: Option<Arc<L>>,
+    registration: Arc<PartitionRegistration>,
+    /// The partition was deleted or moved to another broker, so requests that still hold it must
+    /// fail.
+    gone: bool,
+    /// The leader epoch since which this broker leads without a break. `None` while it does not
+    /// lead, or has no log.
+    leading_since: Option<i32>,
+    /// When this broker last stopped leading.
+    deposed_ms: Option<u64>,
+    /// The other replicas of a partition that this broker leads. `None` if there are none.
+    followers: Option<Mutex<Followers>>,
+    standing: Standing,
+}
+
+impl<L: ReplicaLog> Partition<L> {
+    /// Returns a partition as the metadata describes it. `log` is None if its log directory is
+    /// offline.
+    pub fn new(
+        host: &Arc<Host>,
+        topic_partition: TopicPartition,
+        topic_id: Uuid,
+        registration: Arc<PartitionRegistration>,
+        log: Option<Arc<L>>,
+    ) -> Partition<L> {
+        // A failure has taken the directory offline.
+        let gaps = log.as_ref().filter(|_| registration.replicas.len() > 1).and_then(|log| log.unexplained_gaps().ok());
+        let (disk, agreement) = (log.as_ref().and_then(|log| log.disk()), Agreement::new(registration.leader_epoch));
+        let state =
+            State { log, registration, gone: false, leading_since: None, deposed_ms: None, followers: None, standing: Standing::Unknown };
+        let partition = Partition {
+            host: Arc::clone(host),
+            topic_partition,
+            topic_id,
+            waiters: Arc::default(),
+            follower_waiters: Arc::default(),
+            sync_state: SyncState::default(),
+            may_lag: AtomicBool::new(true),
+            spares_disk: AtomicBool::new(false),
+            max_decompressed_message_bytes: AtomicU32::new(0),
+            state: StateLock::new(state, disk),
+            gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
+            agreement,
+            copy_state: CopyState::default(),
+        };
+        let failed = partition.state_mut().take_role(&partition.host, true);
+        partition.note(failed);
+        partition
+    }
+
+    pub fn topic_partition(&self) -> &TopicPartition {
+        &self.topic_partition
+    }
+
+    pub fn topic_id(&self) -> Uuid {
+        self.topic_id
+    }
+
+    /// Returns the partition's latest registration.
+    pub fn registration(&self) -> Arc<PartitionRegistration> {
+        Arc::clone(&self.state().registration)
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.state().registration.leader == self.host.broker_id
+    }
+
+    pub fn leader_epoch(&self) -> i32 {
+        self.state().registration.leader_epoch
+    }
+
+    /// Returns the log, no matter which broker leads the partition. Returns KAFKA_STORAGE_ERROR
+    /// while its directory is offline.
+    pub fn log(&self) -> Result<Arc<L>, ErrorCode> {
+        self.state().log.clone().ok_or(ErrorCode::KafkaStorageError)
+    }
+
+    /// Returns the log if this broker leads the partition. `current_leader_epoch` is the epoch that
+    /// the client expects, or -1.
+    pub fn leader_log(&self, current_leader_epoch: i32) -> Result<Arc<L>, ErrorCode> {
+        let state = self.state();
+        state.check_leader_epoch(current_leader_epoch)?;
+        state.leader_log(self.host.broker_id).cloned()
+    }
+
+    /// Appends batches as the leader. With `required_acks` -1, `min.insync.replicas` must be met.
+    /// All waiting readers are woken before this returns, but the in-sync replicas need not have
+    /// the records yet; see [`Partition::is_replicated`].
+    pub fn append_as_leader(
+        &self,
+        records: &[u8],
+        append: impl Into<LeaderAppend>,
+        required_acks: i16,
+    ) -> Result<AppendInfo, PartitionAppendError> {
+        self.append(required_acks, i32::MAX, |log, leader_epoch| log.append_as_leader(records, leader_epoch, append.into()))
+    }
+
+    /// As [`Partition::append_as_leader`] with `acks=all`, for a coordinator that has loaded the
+    /// partition in the leader epoch `since_epoch`. Refuses the append if another broker has led
+    /// the partition since then, because the coordinator does not know that broker's records.
+    pub fn append_as_coordinator(
+        &self,
+        records: &[u8],
+        append: impl Into<LeaderAppend>,
+        since_epoch: i32,
+    ) -> Result<AppendInfo, PartitionAppendError> {
+        self.append(-1, since_epoch, |log, leader_epoch| log.append_as_leader(records, leader_epoch, append.into()))
+    }
+
+    fn append(
+        &self,
+        required_acks: i16,
+        since_epoch: i32,
+        append: impl FnOnce(&L, i32) -> Result<AppendInfo, AppendError>,
+    ) -> Result<AppendInfo, PartitionAppendError> {
+        // Held over the append, so that a new leader epoch begins either before or after it.
+        // Appends do not exclude each other here.
+        let state = self.state();
+        let log = state.leader_log_since(self.host.broker_id, since_epoch).map_err(PartitionAppendError::Refused)?;
+        let isr = &state.registration.isr;
+        if required_acks == -1 && (isr.len() as i64) < state.effective_min_insync_replicas(log) {
+            return Err(PartitionAppendError::Refused(ErrorCode::NotEnoughReplicas));
+        }
+        let appended = append(log, state.registration.leader_epoch);
+        if appended.is_ok() && !log.is_online() {
+            // The disk may have been given up during the write, and another broker may lead by now.
+            return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
+        }
+        let advanced = appended.is_ok() && isr.as_slice() == [self.host.broker_id] && state.advance_high_watermark(&self.host);
+        let has_followers = state.followers.is_some();
+        drop(state);
+        if let Err(AppendError::Storage(error)) = &appended {
+            self.log_failed(error);
+        }
+        let appended = appended?;
+        if has_followers {
+            self.note_lag();
+            self.follower_waiters.wake_in_turn();
+        }
+        if advanced || !has_followers {
+            self.waiters.wake_all();
+        }
+        Ok(appended)
+    }
+
+    /// Returns the effective `min.insync.replicas` of this partition, or `None` if this broker does
+    /// not lead it.
+    pub fn min_insync_replicas(&self) -> Option<i64> {
+        let state = self.state();
+        let log = state.leader_log(self.host.broker_id).ok()?;
+        Some(state.effective_min_insync_replicas(log))
+    }
+
+    /// Returns whether every in-sync replica has the records up to and including `last_offset`,
+    /// which were appended under `leader_epoch`. Fails if this broker has not led the partition ever
+    /// since, because nothing can be promised then. Source:
+    /// `Partition.checkEnoughReplicasReachOffset`.
+    pub fn is_replicated(&self, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
+        let state = self.state();
+        let log = state.leader_log(self.host.broker_id)?;
+        if state.leading_since.is_none_or(|since| leader_epoch < since) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        if log.high_watermark() <= last_offset {
+            return Ok(false);
+        }
+        let isr_len = match state.followers() {
+            Some(followers) => followers.maximal_isr_len(&state.registration),
+            None => state.registration.isr.len(),
+        };
+        if (isr_len as i64) < state.effective_min_insync_replicas(log) {
+            return Err(ErrorCode::NotEnoughReplicasAfterAppend);
+        }
+        Ok(true)
+    }
+
+    /// Returns whether everything below `offset` is committed, which means that the high watermark
+    /// has reached it. Fails if another broker has led the partition since the leader epoch
+    /// `since_epoch`, because the records there may be others now.
+    pub fn is_committed(&self, offset: i64, since_epoch: i32) -> Result<bool, ErrorCode> {
+        let state = self.state();
+        Ok(state.leader_log_since(self.host.broker_id, since_epoch)?.high_watermark() >= offset)
+    }
+
+    /// Waits until [`Partition::is_committed`] returns true, or returns its error.
+    pub async fn committed(&self, offset: i64, since_epoch: i32) -> Result<(), ErrorCode> {
+        if self.is_committed(offset, since_epoch)? {
+            return Ok(());
+        }
+        let waiter = Waiter::new();
+        let _registration = self.register(&waiter);
+        while !self.is_committed(offset, since_epoch)? {
+            waiter.woken().await;
+        }
+        Ok(())
+    }
+
+    /// As [`WaiterSet::wake_ups`], for the requests that wait for this partition.
+    pub fn wake_ups(&self) -> u64 {
+        self.waiters.wake_ups()
+    }
+
+    /// Wakes `waiter` on every change of this partition, until the registration is dropped.
+    pub fn register(&self, waiter: &Arc<Waiter>) -> Registration {
+        self.waiters.register(waiter)
+    }
+
+    /// Returns those who wait for this partition: for records at the log's end if `is_follower`, and
+    /// else for the high watermark.
+    pub fn waiters(&self, is_follower: bool) -> &Arc<WaiterSet> {
+        if is_follower { &self.follower_waiters } else { &self.waiters }
+    }
+
+    /// Has the next periodic check of the ISRs look at this partition.
+    fn note_lag(&self) {
+        self.may_lag.store(true, Ordering::Release);
+    }
+
+    /// Announces a change of any kind.
+    pub(super) fn wake_all(&self) {
+        self.note_lag();
+        self.waiters.wake_all();
+        self.follower_waiters.wake_all();
+    }
+
+    /// Applies a registration from the metadata, unless the controller's response to a change of
+    /// the ISR has already brought a newer one.
+    pub fn update(&self, registration: &Arc<PartitionRegistration>) {
+        let failed = {
+            let mut state = self.state_mut();
+            let known = state.registration.partition_epoch;
+            if known > registration.partition_epoch {
+                return;
+            }
+            if !registration.adding_replicas.is_empty()
+                && registration.adding_replicas != state.registration.adding_replicas
+                && state.log.as_ref().is_some_and(|log| log.is_tiered())
+            {
+                self.host.want_upload(&self.topic_partition);
+            }
+            state.registration = Arc::clone(registration);
+            state.take_role(&self.host, known < registration.partition_epoch)
+        };
+        self.note(failed);
+        self.wake_all();
+    }
+
+    /// Removes the log, because its directory is offline.
+    pub fn set_offline(&self) {
+        self.state_mut().lose_log(&self.host);
+        self.wake_all();
+    }
+
+    /// Sets the log of a partition that has none.
+    pub fn set_online(&self, log: Arc<L>) {
+        let failed = {
+            let mut state = self.state_mut();
+            if state.log.is_some() {
+                return;
+            }
+            *self.state.disk() = log.disk();
+            state.log = Some(log);
+            self.sync_state.forget_failure();
+            state.take_role(&self.host, true)
+        };
+        self.note(failed);
+        self.wake_all();
+    }
+
+    /// Replaces the log by the one that `replace` returns, if any. No append runs meanwhile.
+    /// Returns whether the log was replaced.
+    pub fn replace_log<E>(&self, replace: impl FnOnce() -> Result<Option<Arc<L>>, E>) -> Result<bool, E> {
+        let taken = {
+            let mut state = self.state_mut();
+            let Some(log) = replace()? else { return Ok(false) };
+            *self.state.disk() = log.disk();
+            state.log = Some(log);
+            self.sync_state.forget_failure();
+            // The other log may not know yet where the leader epoch begins.
+            state.take_role(&self.host, false)
+        };
+        self.note(taken);
+        self.wake_all();
+        Ok(true)
+    }
+
+    /// Ends this partition: later requests fail, and all waiters are woken.
+    pub fn set_gone(&self) {
+        self.state_mut().gone = true;
+        self.wake_all();
+    }
+
+    fn note(&self, result: Result<(), StorageError>) {
+        if let Err(error) = result {
+            self.log_failed(&error);
+        }
+    }
+
+    /// Takes the partition offline after a file system error, which has taken its log directory
+    /// offline as well. Does nothing if the disk was only full, or a segment is damaged.
+    fn log_failed(&self, error: &StorageError) {
+        if (error.is_full() || error.is_damage()) && self.log().is_ok_and(|log| log.is_online()) {
+            return;
+        }
+        if self.state_mut().lose_log(&self.host).is_some() {
+            tracing::error!("{}: {error}; taking the partition offline", self.topic_partition);
+            self.wake_all();
+        }
+    }
+
+    fn gaps(&self) -> MutexGuard<'_, Gaps> {
+        self.gaps.lock()
+    }
+
+    fn state(&self) -> RwLockReadGuard<'_, State<L>> {
+        self.state.read()
+    }
+
+    fn state_mut(&self) -> RwLockWriteGuard<'_, State<L>> {
+        self.state.write()
+    }
+}
+
+impl Partition {
+    /// As [`Partition::append_as_leader`], for a client's batch whose content the caller knows.
+    #[doc(hidden)]
+    pub fn append_inspected(
+        &self,
+        records: &[u8],
+        content: Content,
+        append: LeaderAppend,
+        required_acks: i16,
+    ) -> Result<AppendInfo, PartitionAppendError> {
+        if self.spares_disk.load(Ordering::Relaxed) {
+            return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
+        }
+        let limit = self.max_decompressed_message_bytes();
+        self.append(required_acks, i32::MAX, |log, leader_epoch| log.append_inspected(records, content, limit, leader_epoch, append))
+    }
+
+    pub(super) fn max_decompressed_message_bytes(&self) -> Option<NonZeroU32> {
+        NonZeroU32::new(self.max_decompressed_message_bytes.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_max_decompressed_message_bytes(&self, limit: Option<NonZeroU32>) {
+        self.max_decompressed_message_bytes.store(limit.map_or(0, NonZeroU32::get), Ordering::Relaxed);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use append_as_leader with a LeaderAppend")]
+    pub fn append_in_transaction(
+        &self,
+        records: &[u8],
+        origin: AppendOrigin,
+        required_acks: i16,
+        transaction: AppendTransaction,
+    ) -> Result<AppendInfo, PartitionAppendError> {
+        self.append_as_leader(records, LeaderAppend { origin, transaction }, required_acks)
+    }
+
+    /// As [`Log::maybe_begin_verification`].
+    pub fn maybe_begin_verification(
+        &self,
+        producer_id: i64,
+        producer_epoch: i16,
+        sequence: i32,
+        supports_epoch_bump: bool,
+    ) -> Result<Option<VerificationGuard>, ErrorCode> {
+        self.check_disk()?;
+        let log = self.leader_log(-1)?;
+        let begun = log.maybe_begin_verification(producer_id, producer_epoch, sequence, supports_epoch_bump);
+        begun.map_err(|error| append_error_code(&error))
+    }
+}
+
+impl<L: ReplicaLog> State<L> {
+    /// Begins, continues or ends the leadership of this broker, as the registration says. `is_new`
+    /// is false if the registration has the partition epoch that was known already.
+    fn take_role(&mut self, host: &Host, is_new: bool) -> Result<(), StorageError> {
+        self.standing = self.next_standing(host);
+        let registration = &self.registration;
+        let leads = registration.leader == host.broker_id && host.is_registered() && self.standing != Standing::AwaitsStore;
+        let Some(log) = self.log.as_ref().filter(|_| leads) else {
+            if self.leading_since.take().is_some() {
+                self.deposed_ms = Some(host.clock.monotonic_ms());
+            }
+            self.followers = None;
+            return self.keep_standing();
+        };
+        log.set_lost_end(false)?;
+        let is_new_leader = self.leading_since.is_none();
+        let log_end_offset = log.log_end_offset();
+        let begins_epoch = log.latest_epoch().is_none_or(|epoch| epoch < registration.leader_epoch);
+        if begins_epoch {
+            // Followers may have records of later epochs than this log, and must learn where to cut.
+            log.assign_epoch_start_offset(registration.leader_epoch, log_end_offset)?;
+        }
+        self.leading_since.get_or_insert(registration.leader_epoch);
+        if registration.replicas == [host.broker_id] {
+            self.followers = None;
+        } else {
+            let is_new_leader = is_new_leader || self.followers.is_none();
+            let followers = self.followers.get_or_insert_default().get_mut();
+            followers.register(host.broker_id, registration, is_new);
+            if begins_epoch || is_new_leader {
+                followers.begin_epoch(&registration.isr, log_end_offset, is_new_leader, host.clock.monotonic_ms());
+            }
+        }
+        self.advance_high_watermark(host);
+        Ok(())
+    }
+
+    /// Moves the high watermark to where all in-sync replicas have the records. Returns whether it
+    /// moved.
+    fn advance_high_watermark(&self, host: &Host) -> bool {
+        let Some(log) = &self.log else { return false };
+        let Some(followers) = self.followers() else {
+            return log.maybe_commit(log.log_end_offset());
+        };
+        let image = host.image();
+        // The followers stay locked, so that none joins the ISR without the records in between.
+        let high_watermark = followers.high_watermark(&self.moment(host, log, &image.cluster));
+        high_watermark.is_some_and(|offset| log.maybe_commit(offset))
+    }
+
+    fn followers(&self) -> Option<MutexGuard<'_, Followers>> {
+        self.followers.as_ref().map(|followers| followers.lock())
+    }
+
+    fn followers_mut(&mut self) -> Option<&mut Followers> {
+        self.followers.as_mut().map(|followers| followers.get_mut())
+    }
+
+    fn moment<'a>(&'a self, host: &Host, log: &L, cluster: &'a ClusterImage) -> Moment<'a> {
+        Moment {
+            registration: &self.registration,
+            cluster,
+            min_insync_replicas: self.effective_min_insync_replicas(log),
+            high_watermark: log.high_watermark(),
+            log_end_offset: log.log_end_offset(),
+            now_ms: host.clock.monotonic_ms(),
+            max_lag_ms: host.max_lag_ms,
+        }
+    }
+
+    /// Goes on without a log, whose directory is offline.
+    fn lose_log(&mut self, host: &Host) -> Option<Arc<L>> {
+        host.note_missing_log();
+        self.leading_since = None;
+        self.followers = None;
+        self.log.take()
+    }
+
+    fn leader_log(&self, broker_id: i32) -> Result<&Arc<L>, ErrorCode> {
+        if self.gone || self.registration.leader != broker_id {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let log = self.log.as_ref().ok_or(ErrorCode::KafkaStorageError)?;
+        // The broker can be registered a little later than the metadata names it as the leader.
+        if self.leading_since.is_some() { Ok(log) } else { Err(ErrorCode::NotLeaderOrFollower) }
+    }
+
+    /// As `leader_log`, if this broker has led the partition without a break since this epoch.
+    fn leader_log_since(&self, broker_id: i32, since_epoch: i32) -> Result<&Arc<L>, ErrorCode> {
+        let log = self.leader_log(broker_id)?;
+        if self.leading_since.is_none_or(|since| since_epoch < since) { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(log) }
+    }
+
+    /// Returns `min.insync.replicas`, but at most the number of replicas. Source:
+    /// `Partition.effectiveMinIsr`.
+    fn effective_min_insync_replicas(&self, log: &L) -> i64 {
+        // A replica that a move adds must count. The move may have ended before the metadata here
+        // says so, and the controller then takes that replica for an eligible leader (KIP-966).
+        i64::from(log.config().min_insync_replicas).min(self.registration.replicas.len() as i64)
+    }
+
+    /// Compares the client's leader epoch with the current one (KIP-320).
+    fn check_leader_epoch(&self, current_leader_epoch: i32) -> Result<(), ErrorCode> {
+        match current_leader_epoch {
+            -1 => Ok(()),
+            epoch if epoch < self.registration.leader_epoch => Err(ErrorCode::FencedLeaderEpoch),
+            epoch if epoch > self.registration.leader_epoch => Err(ErrorCode::UnknownLeaderEpoch),
+            _ => Ok(()),
+        }
+    }
+}

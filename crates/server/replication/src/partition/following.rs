@@ -1,0 +1,190 @@
+//! The follower's side of a partition: what its fetcher does to the log. Sources:
+//! `Partition.makeFollower`, `ReplicaFetcherThread.processPartitionData`.
+//!
+//! Invariant: the log changes only while this broker follows under the fetcher's leader epoch. No
+//! other epoch begins before the change is complete.
+
+use ottla_log::storage::errors::AppendError;
+use ottla_log::storage::log::FetchIsolation;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::{Partition, PartitionAppendError};
+use crate::follower::{EpochEnd, Position, Restart, restart, truncation_offset, up_to_epoch};
+use crate::replica_log::ReplicaLog;
+
+/// What a leader responds for one partition.
+#[derive(Debug, Clone, Copy)]
+pub struct FetchedRecords<'a> {
+    /// From where the follower asked.
+    pub fetch_offset: i64,
+    pub records: &'a [u8],
+    pub high_watermark: i64,
+    pub log_start_offset: i64,
+}
+
+impl<L: ReplicaLog> Partition<L> {
+    /// Returns the leader and its epoch if this broker follows the partition and has its log.
+    pub fn leader_to_follow(&self) -> Option<(i32, i32)> {
+        let state = self.state();
+        let registration = &state.registration;
+        let follows = !state.gone && state.log.is_some() && registration.has_leader() && registration.leader != self.host.broker_id;
+        (follows && self.host.is_registered()).then_some((registration.leader, registration.leader_epoch))
+    }
+
+    /// Returns where the log ends, or its first gap that the leader has not confirmed.
+    pub fn position(&self, leader_epoch: i32) -> Result<Position, PartitionAppendError> {
+        self.follow(leader_epoch, |_| Ok(()))
+    }
+
+    /// Appends what the leader has sent, and takes over its high watermark and log start offset.
+    pub fn append_as_follower(&self, leader_epoch: i32, fetched: &FetchedRecords<'_>) -> Result<Position, PartitionAppendError> {
+        let mut advanced = false;
+        let position = self.follow(leader_epoch, |log| {
+            if log.log_end_offset() != fetched.fetch_offset {
+                // The log has changed since the request, for example because it was moved, or the
+                // request was about a gap.
+                return Ok(());
+            }
+            self.agreement.agree(leader_epoch);
+            let (config, records) = (log.config(), up_to_epoch(fetched.records, leader_epoch));
+            match self.gaps().up_to_hole(&config, fetched.fetch_offset, fetched.high_watermark, records) {
+                ([], Some(hole)) => {
+                    return Err(AppendError::UnexpectedAppendOffset(format!(
+                        "the leader lacks offsets {} to {}, and the topic is not compacted; elect another leader, or accept the loss by \
+                         setting the topic's min.insync.replicas to 1 for a minute",
+                        hole.start,
+                        hole.end - 1
+                    )));
+                }
+                ([], None) => {}
+                (whole, _) => log.append_as_follower(whole).map(drop)?,
+            }
+            if log.log_end_offset() >= fetched.high_watermark {
+                self.gaps().set_caught_up(Some(config));
+            }
+            advanced = log.maybe_increment_high_watermark(fetched.high_watermark);
+            advanced |= log.maybe_increment_log_start_offset(fetched.log_start_offset)?;
+            Ok(())
+        });
+        if advanced {
+            self.waiters.wake_all();
+        }
+        position
+    }
+
+    /// Returns whether the leader's `records` show a hole in this log, which must then be cut at
+    /// `fetch_offset`. A replica that is in the ISR could be elected without what it has cut, so it
+    /// gets an error until the leader has removed it.
+    pub(crate) fn has_hole(&self, fetch_offset: i64, records: &[u8]) -> Result<bool, PartitionAppendError> {
+        let Some(hole) = self.gaps().hole(fetch_offset, records) else { return Ok(false) };
+        let problem = format!("this replica lacks offsets {} to {}, which the leader has", hole.start, hole.end - 1);
+        if self.state().registration.isr.contains(&self.host.broker_id) {
+            return Err(AppendError::UnexpectedAppendOffset(problem).into());
+        }
+        tracing::error!("{}: {problem}; copying the log again from there", self.topic_partition);
+        Ok(true)
+    }
+
+    /// Notes that the topic's configs have changed, perhaps to compaction and back. The log's config
+    /// cannot show that, because all topics without overrides share one.
+    pub(crate) fn note_config_change(&self) {
+        self.gaps().set_caught_up(None);
+    }
+
+    /// Cuts what the leader does not have, after it has said that the logs diverge.
+    pub fn truncate_to_leader(&self, leader_epoch: i32, diverging: EpochEnd) -> Result<Position, PartitionAppendError> {
+        self.follow(leader_epoch, |log| {
+            let own = log.end_offset_for_epoch(diverging.epoch).map(|(epoch, end_offset)| EpochEnd { epoch, end_offset });
+            let (offset, high_watermark) = (truncation_offset(diverging, own, log.log_end_offset()), log.high_watermark());
+            log.truncate_to(offset)?;
+            if offset < high_watermark {
+                self.gaps().set_caught_up(None);
+            }
+            Ok(())
+        })
+        .inspect(|_| self.waiters.wake_all())
+    }
+
+    /// Returns whether this replica must ask where the leader's log starts before it fetches.
+    ///
+    /// Differs: Kafka fetches from the end of a log without records too. But such a log may have no
+    /// epoch to show that an election has lost its offsets and given them out again. It would join
+    /// the ISR without the leader's records below its end. Such an election leaves no follower in
+    /// sync or eligible, so those need not ask; and they must not move back, because they can lead.
+    pub(crate) fn must_ask_for_start(&self) -> bool {
+        let state = self.state();
+        let registration = &state.registration;
+        let can_lead = registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id);
+        !can_lead && state.log.as_deref().is_some_and(|log| log.log_end_offset() > 0 && has_no_records(log))
+    }
+
+    /// Continues where the leader's log, which has other offsets, allows it. A log without records
+    /// begins at the leader's start. A replica that can lead gets here only if the leader lacks its
+    /// offsets.
+    pub fn restart_as_follower(&self, leader_epoch: i32, leader_start: i64, leader_end: i64) -> Result<Position, PartitionAppendError> {
+        let topic_partition = &self.topic_partition;
+        if leader_start < 0 || leader_end < 0 {
+            return Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange));
+        }
+        self.follow(leader_epoch, |log| {
+            self.gaps().forget_below(leader_start);
+            self.gaps().set_caught_up(None);
+            match restart(log.log_end_offset(), leader_start, leader_end) {
+                Restart::TruncateTo(offset) => {
+                    tracing::warn!("{topic_partition}: the leader's log ends at {offset}, before this one; cutting the rest");
+                    log.truncate_to(offset)?;
+                }
+                Restart::StartAt(offset) => {
+                    tracing::warn!("{topic_partition}: the leader's log starts at {offset}, after the end of this one; starting there");
+                    log.truncate_fully_and_start_at(offset)?;
+                }
+                Restart::Continue => {}
+            }
+            if log.log_end_offset() > leader_start && has_no_records(log) {
+                tracing::info!("{topic_partition}: this log has no records; copying the leader's from its start at {leader_start}");
+                log.truncate_fully_and_start_at(leader_start)?;
+            }
+            Ok(())
+        })
+        .inspect(|_| self.waiters.wake_all())
+    }
+
+    /// Changes the log while this broker follows under `leader_epoch`, and returns its position
+    /// afterwards.
+    pub(super) fn follow(
+        &self,
+        leader_epoch: i32,
+        change: impl FnOnce(&L) -> Result<(), AppendError>,
+    ) -> Result<Position, PartitionAppendError> {
+        let changed = {
+            let state = self.state();
+            let registration = &state.registration;
+            if state.gone || registration.leader == self.host.broker_id || registration.leader_epoch != leader_epoch {
+                return Err(PartitionAppendError::Refused(ErrorCode::NotLeaderOrFollower));
+            }
+            let log = state.log.as_ref().ok_or(PartitionAppendError::Refused(ErrorCode::KafkaStorageError))?;
+            let changed = change(log);
+            if changed.is_ok() && !log.is_online() {
+                // The disk may have been given up meanwhile, so the leader must not count this log.
+                return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
+            }
+            changed.map(|()| Position {
+                fetch_offset: self.gaps().fetch_offset(log.log_start_offset()..log.log_end_offset()),
+                last_fetched_epoch: log.latest_epoch().unwrap_or(-1),
+                log_start_offset: log.log_start_offset(),
+            })
+        };
+        if let Err(AppendError::Storage(error)) = &changed {
+            self.log_failed(error);
+        }
+        Ok(changed?)
+    }
+}
+
+/// A log that was cut in a gap that it had copied spans offsets without a batch or an epoch. A log
+/// with an epoch is not read, because the leader can check it.
+fn has_no_records(log: &impl ReplicaLog) -> bool {
+    let start = log.log_start_offset();
+    let has_no_batch = || log.read(log.local_log_start_offset(), 1, true, FetchIsolation::LogEnd).is_ok_and(|read| read.records.is_empty());
+    start == log.log_end_offset() || (log.latest_epoch().is_none() && has_no_batch())
+}

@@ -1,0 +1,117 @@
+//! Changes of the ISR that the leader asks for, and what the controller says to them. Sources:
+//! `Partition.maybeShrinkIsr`, `Partition.submitAlterPartition`.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::Partition;
+use crate::leader::IsrChange;
+use crate::replica_log::ReplicaLog;
+
+/// An ISR that the controller has accepted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AcceptedIsr {
+    pub isr: Vec<i32>,
+    pub leader_epoch: i32,
+    pub partition_epoch: i32,
+    pub leader_recovery_state: LeaderRecoveryState,
+}
+
+impl<L: ReplicaLog> Partition<L> {
+    /// Returns whether [`Partition::maybe_shrink_isr`] may have something to do. The caller must then
+    /// call that.
+    pub(crate) fn take_lag(&self) -> bool {
+        self.may_lag.load(Ordering::Acquire) && self.may_lag.swap(false, Ordering::AcqRel)
+    }
+
+    /// Has the followers leave the ISR that have not been caught up for `replica.lag.time.max.ms`.
+    /// Also looks at the high watermark again, which no longer waits for a follower that was about
+    /// to join the ISR and has stopped.
+    pub fn maybe_shrink_isr(&self) {
+        let image = self.host.image();
+        let (wants_change, advanced) = {
+            let state = self.state();
+            let Ok(log) = state.leader_log(self.host.broker_id) else { return };
+            let Some(mut followers) = state.followers() else { return };
+            followers.note_resting_fetches(&state.registration.isr);
+            let moment = state.moment(&self.host, log, &image.cluster);
+            let wants_change = followers.maybe_shrink(self.host.broker_id, &moment);
+            if moment.high_watermark < moment.log_end_offset || !followers.all_end_at(moment.log_end_offset) {
+                self.note_lag();
+            }
+            drop(followers);
+            (wants_change, state.advance_high_watermark(&self.host))
+        };
+        if wants_change {
+            self.host.want_isr_change(&self.topic_partition);
+        }
+        if advanced {
+            self.waiters.wake_all();
+        }
+    }
+
+    /// Returns whether writes with `acks=all` wait for this follower: it is in the ISR, or about to
+    /// join it.
+    #[doc(hidden)]
+    pub fn waits_for(&self, replica_id: i32) -> bool {
+        let image = self.host.image();
+        let state = self.state();
+        let Ok(log) = state.leader_log(self.host.broker_id) else { return false };
+        let Some(followers) = state.followers() else { return false };
+        followers.waits_for(replica_id, &state.moment(&self.host, log, &image.cluster))
+    }
+
+    /// Returns the change of the ISR that the controller has to decide on.
+    pub fn pending_isr_change(&self) -> Option<IsrChange> {
+        self.state().followers()?.pending().cloned()
+    }
+
+    /// Takes the controller's response to `change`. Returns whether to send the change again.
+    ///
+    /// A change that was refused because the metadata here is old stays pending until newer metadata
+    /// arrives: it may have been made by an earlier request whose response was lost.
+    pub fn end_isr_change(&self, change: &IsrChange, response: Result<AcceptedIsr, ErrorCode>) -> bool {
+        {
+            let mut state = self.state_mut();
+            let known = Arc::clone(&state.registration);
+            let Some(followers) = state.followers_mut() else { return false };
+            if followers.pending() != Some(change) {
+                // Newer metadata has decided.
+                return false;
+            }
+            match response {
+                Ok(accepted) => {
+                    if accepted.leader_epoch != known.leader_epoch || accepted.partition_epoch < known.partition_epoch {
+                        return false;
+                    }
+                    followers.end_change();
+                    tracing::debug!("{}: the ISR is {:?}", self.topic_partition, accepted.isr);
+                    state.registration = Arc::new(PartitionRegistration {
+                        isr: accepted.isr,
+                        partition_epoch: accepted.partition_epoch,
+                        leader_recovery_state: accepted.leader_recovery_state,
+                        ..PartitionRegistration::clone(&known)
+                    });
+                }
+                // The controller says that it knows the same partition epoch, and that it has not
+                // made the change.
+                Err(ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica) => followers.end_change(),
+                Err(
+                    ErrorCode::UnknownTopicOrPartition
+                    | ErrorCode::UnknownTopicId
+                    | ErrorCode::FencedLeaderEpoch
+                    | ErrorCode::InvalidUpdateVersion
+                    | ErrorCode::InvalidRequest
+                    | ErrorCode::NewLeaderElected,
+                ) => return false,
+                Err(_) => return true,
+            }
+            state.advance_high_watermark(&self.host);
+        }
+        self.waiters.wake_all();
+        false
+    }
+}

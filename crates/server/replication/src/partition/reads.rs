@@ -1,0 +1,319 @@
+//! Reads from a partition for clients and followers, and what a follower's fetch tells the leader.
+//! Source: `Partition.fetchRecords`.
+
+use std::sync::Arc;
+
+use ottla_log::storage::errors::{ReadError, StorageError};
+use ottla_log::storage::log::{FetchIsolation, ReadInfo};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::Partition;
+use super::tiering::Standing;
+use crate::leader::{FollowerFetch, Moment, Reader};
+use crate::replica_log::ReplicaLog;
+use crate::waiters::news::Watch;
+
+/// The parameters of a fetch from one partition.
+#[derive(Debug, Clone, Copy)]
+pub struct FetchParams {
+    pub fetch_offset: i64,
+    /// -1 if unknown.
+    pub current_leader_epoch: i32,
+    /// The epoch of the reader's last record, or -1 if unknown. It reveals a log that has diverged
+    /// from this one (KIP-595).
+    pub last_fetched_epoch: i32,
+    /// The limit in bytes.
+    pub max_bytes: usize,
+    /// Return the first batch even if it is larger than `max_bytes`.
+    pub min_one_message: bool,
+    pub isolation: FetchIsolation,
+}
+
+/// The result of a fetch from one partition.
+#[derive(Debug)]
+pub enum FetchOutcome {
+    Data(ReadInfo),
+    /// The reader's log has diverged: the largest epoch that both logs have, and where it ends
+    /// here.
+    Diverging {
+        epoch: i32,
+        end_offset: i64,
+        high_watermark: i64,
+        log_start_offset: i64,
+        last_stable_offset: i64,
+    },
+}
+
+impl<L: ReplicaLog> Partition<L> {
+    /// Reads for a client if this broker leads the partition.
+    pub fn fetch(&self, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
+        self.check_disk()?;
+        let log = self.leader_log(params.current_leader_epoch)?;
+        self.read(&log, params)
+    }
+
+    /// Reads for a client that can also read from followers (KIP-392).
+    pub fn fetch_from_replica(&self, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
+        self.check_disk()?;
+        let log = {
+            let state = self.state();
+            state.check_leader_epoch(params.current_leader_epoch)?;
+            // The log of a replaced process stands still, and would call good positions out of range.
+            if state.gone || !self.host.is_registered() || state.standing == Standing::AwaitsStore {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+            state.log.clone().ok_or(ErrorCode::KafkaStorageError)?
+        };
+        self.read(&log, params)
+    }
+
+    /// Returns the follower from which a client should read instead of this leader.
+    pub fn preferred_replica(&self, reader: &Reader<'_>) -> Option<i32> {
+        self.check_disk().ok()?;
+        let state = self.state();
+        let log = state.leader_log(self.host.broker_id).ok()?;
+        let image = self.host.image();
+        state.followers()?.preferred_replica(reader, &state.moment(&self.host, log, &image.cluster))
+    }
+
+    /// Returns whether the high watermark has reached the beginning of this leader's epoch. Before
+    /// that, clients may know of later committed records than this leader does.
+    pub fn knows_committed_offsets(&self) -> bool {
+        let state = self.state();
+        let high_watermark = state.log.as_ref().map_or(-1, |log| log.high_watermark());
+        state.followers().is_none_or(|followers| followers.epoch_start_offset() <= high_watermark)
+    }
+
+    /// Reads for a follower. `is_new` is true at the first read for a request. Then the fetch offset
+    /// says which records the follower has, which can move the high watermark and add the follower
+    /// to the ISR.
+    pub fn fetch_as_follower(&self, params: &FetchParams, follower: &FollowerFetch, is_new: bool) -> Result<FetchOutcome, ErrorCode> {
+        self.check_disk()?;
+        let log = {
+            let state = self.state();
+            state.check_leader_epoch(params.current_leader_epoch)?;
+            let log = state.leader_log(self.host.broker_id)?;
+            if !state.followers().is_some_and(|followers| followers.contains(follower.replica_id)) {
+                // The broker may know newer metadata than this one, so it tries again.
+                let has_epoch = params.current_leader_epoch >= 0;
+                return Err(if has_epoch { ErrorCode::UnknownLeaderEpoch } else { ErrorCode::NotLeaderOrFollower });
+            }
+            Arc::clone(log)
+        };
+        let outcome = self.read(&log, params)?;
+        if let FetchOutcome::Data(info) = &outcome
+            && is_new
+        {
+            self.note_fetch(params, follower, info.log_end_offset)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Lets a follower that has fetched at the log's end skip this partition until it changes, if the
+    /// leader needs nothing more from its fetches. Returns the watch that `begin` gives for that.
+    #[doc(hidden)]
+    pub fn rest_follower(
+        &self,
+        follower: &FollowerFetch,
+        fetch_offset: i64,
+        begin: impl FnOnce() -> Option<Arc<Watch>>,
+    ) -> Option<Arc<Watch>> {
+        let state = self.state();
+        let isr = &state.registration.isr;
+        let mut followers = state.followers().filter(|followers| followers.may_rest(follower, fetch_offset, isr))?;
+        let watch = begin()?;
+        followers.rest(follower.replica_id, Arc::clone(&watch), isr);
+        Some(watch)
+    }
+
+    /// Source: `Partition.updateFollowerFetchState`.
+    fn note_fetch(&self, params: &FetchParams, follower: &FollowerFetch, log_end_offset: i64) -> Result<(), ErrorCode> {
+        let image = self.host.image();
+        let (advanced, wants_change, is_overtaken, doubted) = {
+            let state = self.state();
+            state.check_leader_epoch(params.current_leader_epoch)?;
+            let log = state.leader_log(self.host.broker_id)?;
+            let mut followers = state.followers().ok_or(ErrorCode::NotLeaderOrFollower)?;
+            let moment = state.moment(&self.host, log, &image.cluster);
+            // The end as the read saw it, because later appends do not make the follower late.
+            let at_read = Moment { log_end_offset, ..moment };
+            // Reads below the high watermark are verified anyway.
+            let is_stuck = params.fetch_offset >= moment.high_watermark && followers.is_stuck(follower.replica_id, params.fetch_offset);
+            let progressed = followers.note_fetch(follower, params.fetch_offset, &at_read)?;
+            let wants_change = followers.maybe_expand(follower.replica_id, &at_read);
+            let high_watermark = if progressed.end { followers.high_watermark(&moment) } else { None };
+            let advanced = high_watermark.is_some_and(|offset| log.maybe_commit(offset));
+            if progressed.end {
+                self.note_lag();
+            }
+            let is_overtaken = (progressed.end || progressed.start) && followers.is_resting(follower.replica_id);
+            (advanced || progressed.start, wants_change, is_overtaken, is_stuck.then(|| Arc::clone(log)))
+        };
+        if let Some(log) = doubted {
+            // The follower may have refused these batches, which the read has taken on trust.
+            log.look_for_damage(params.fetch_offset, params.max_bytes);
+        }
+        if is_overtaken {
+            // This may be a late request that the follower has given up. Its session must then say
+            // again where the log ends.
+            self.follower_waiters.wake_all();
+        }
+        if wants_change {
+            self.host.want_isr_change(&self.topic_partition);
+        }
+        if advanced {
+            self.waiters.wake_all();
+        }
+        Ok(())
+    }
+
+    fn read(&self, log: &L, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
+        if params.last_fetched_epoch >= 0 {
+            let (epoch, end_offset) = log.end_offset_for_epoch(params.last_fetched_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
+            // A reader below the log's start must begin again, whatever its epoch (KAFKA-12996).
+            if params.fetch_offset < log.log_start_offset() {
+                return Err(ErrorCode::OffsetOutOfRange);
+            }
+            if epoch < params.last_fetched_epoch || end_offset < params.fetch_offset {
+                return Ok(FetchOutcome::Diverging {
+                    epoch,
+                    end_offset,
+                    high_watermark: log.high_watermark(),
+                    log_start_offset: log.log_start_offset(),
+                    last_stable_offset: log.last_stable_offset(),
+                });
+            }
+        }
+        // A follower has compared its gaps with the leader before it joined the ISR.
+        if log.is_in_unchecked_gap(params.fetch_offset) && self.is_leader() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        match log.read(params.fetch_offset, params.max_bytes, params.min_one_message, params.isolation) {
+            Ok(info) => Ok(FetchOutcome::Data(info)),
+            Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset })
+                if (log_start_offset..log_end_offset).contains(&offset) =>
+            {
+                if params.isolation == FetchIsolation::LogEnd {
+                    // A follower is about to skip the uploads, and need not copy the active segment either.
+                    self.host.want_upload(&self.topic_partition);
+                }
+                Err(ErrorCode::OffsetMovedToTieredStorage)
+            }
+            Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),
+            Err(ReadError::Storage(error)) => {
+                // A read holds no lock, so a move may have replaced the log and renamed its files.
+                if self.log().is_ok_and(|current| std::ptr::eq(Arc::as_ptr(&current), log)) {
+                    self.log_failed(&error);
+                }
+                Err(self.read_error_code(&error))
+            }
+        }
+    }
+
+    /// Returns the code for a read that has failed. Clients try again after KAFKA_STORAGE_ERROR, which
+    /// is right until damage is repaired. Where it cannot be, they get Kafka's code, and tell their user.
+    #[doc(hidden)]
+    pub fn read_error_code(&self, error: &StorageError) -> ErrorCode {
+        let is_only_copy = || self.registration().replicas.len() == 1 && !self.log().is_ok_and(|log| log.is_tiered());
+        let is_lost = || is_only_copy() || self.host.repairs.is_lost(&self.topic_partition);
+        if error.is_damage() && is_lost() { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }
+    }
+
+    /// Returns the lowest log start offset of the replicas whose brokers are alive.
+    pub fn low_watermark(&self) -> Result<i64, ErrorCode> {
+        let state = self.state();
+        let log_start_offset = state.leader_log(self.host.broker_id)?.log_start_offset();
+        Ok(state.followers().map_or(log_start_offset, |followers| followers.low_watermark(log_start_offset, &self.host.image().cluster)))
+    }
+}
+
+impl Partition {
+    /// For DeleteRecords: deletes the records before `offset`, where -1 stands for the high
+    /// watermark. Returns the offset that the low watermark must reach.
+    ///
+    /// Fails for a topic whose only cleanup policy is compact. A topic with an empty
+    /// `cleanup.policy` keeps every record, so this is the only way to free its space.
+    pub fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
+        self.check_disk()?;
+        // Held over the deletion, so that a move takes over the new start and does not close the log.
+        let state = self.state();
+        let log = state.leader_log(self.host.broker_id)?;
+        let policy = log.config().cleanup_policy;
+        if policy.compact && !policy.delete {
+            return Err(ErrorCode::PolicyViolation);
+        }
+        let offset = if offset == -1 { log.high_watermark() } else { offset };
+        if offset < 0 {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        let deleted = log.delete_records_before(offset);
+        drop(state);
+        let result = match deleted {
+            Ok(_) => Ok(offset),
+            Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),
+            Err(ReadError::Storage(error)) => {
+                self.log_failed(&error);
+                Err(ErrorCode::KafkaStorageError)
+            }
+        };
+        self.wake_all();
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::Host;
+    use ottla_log::metadata::delta::MetadataDelta;
+    use ottla_log::metadata::image::Provenance;
+    use ottla_log::storage::log::{AppendOrigin, Log, LogOptions};
+    use ottla_wire::common::clock::SystemClock;
+    use ottla_wire::common::topic_partition::TopicPartition;
+    use ottla_wire::common::uuid::Uuid;
+    use ottla_wire::protocol::batch::BatchBuilder;
+    use ottla_wire::protocol::compression::Compression;
+    use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
+
+    #[test]
+    fn a_read_of_a_log_that_a_move_has_replaced_leaves_the_partition_online() {
+        let (dir, name, topic_id) = (tempfile::tempdir().expect("a directory"), TopicPartition::new("t", 0), Uuid::from_u128(1000));
+        let open = |disk: &str| {
+            Arc::new(
+                Log::open(LogOptions::new(dir.path().join(disk), name.clone(), Arc::default(), SystemClock::shared())).expect("opened"),
+            )
+        };
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
+        open("old").append_as_leader(&batch.finish().expect("a batch"), 0, AppendOrigin::Client).expect("appended");
+        let mut delta = MetadataDelta::new(Arc::default());
+        delta.replay(&TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() }.into()).expect("valid");
+        let record = PartitionRecord {
+            partition_id: 0,
+            topic_id,
+            replicas: vec![1],
+            isr: vec![1],
+            leader: 1,
+            leader_epoch: 0,
+            ..Default::default()
+        };
+        delta.replay(&record.into()).expect("valid");
+        let registration = Arc::clone(delta.apply(Provenance::default()).topics.topic("t").and_then(|it| it.partition(0)).expect("there"));
+        // A log that was just opened has no open files.
+        let (old, host) = (open("old"), Arc::new(Host::new(1, SystemClock::shared(), 30_000)));
+        let partition = Partition::new(&host, name.clone(), topic_id, registration, Some(Arc::clone(&old)));
+
+        assert_eq!(partition.replace_log(|| Ok::<_, ()>(Some(open("new")))), Ok(true));
+        std::fs::remove_dir_all(old.dir()).expect("removed");
+        let params = FetchParams {
+            fetch_offset: 0,
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+            max_bytes: 1000,
+            min_one_message: true,
+            isolation: FetchIsolation::LogEnd,
+        };
+        assert_eq!(partition.read(&old, &params).err(), Some(ErrorCode::KafkaStorageError));
+        assert!(partition.fetch(&params).is_ok());
+    }
+}

@@ -1,0 +1,104 @@
+//! What a partition does while its disk does not answer, and when that is given up.
+//!
+//! Invariant: nothing here waits for a lock that a file call can hold.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_log::internal::Stall;
+use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
+use ottla_log::storage::dir_health::DirHealth;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::tiering::Standing;
+use super::{Partition, State};
+use crate::replica_log::ReplicaLog;
+
+/// How often a write that waits for a stalled disk looks at it again.
+const STALL_PAUSE: Duration = Duration::from_millis(20);
+
+impl<L: ReplicaLog> Partition<L> {
+    /// Returns the directory of the partition's log.
+    #[doc(hidden)]
+    pub fn disk(&self) -> Option<Arc<DirHealth>> {
+        self.state.disk().clone()
+    }
+
+    /// Returns whether a thread that uses this partition now may be stuck for long.
+    #[inline]
+    #[doc(hidden)]
+    pub fn is_stalled(&self) -> bool {
+        self.state.stall() != Stall::None
+    }
+
+    /// Fails while the disk is stalled, so that a request for several disks is answered for the others.
+    #[inline]
+    #[doc(hidden)]
+    pub fn check_disk(&self) -> Result<(), ErrorCode> {
+        if self.is_stalled() { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
+    }
+
+    /// Waits without a thread while the disk may be merely slow, and fails after that. A writer who
+    /// would not learn of a refusal waits until the directory has failed.
+    #[doc(hidden)]
+    pub async fn await_disk(&self, can_retry: bool) -> Result<(), ErrorCode> {
+        let may_answer = || self.is_stalled() && self.disk().is_some_and(|disk| disk.is_online());
+        while self.state.stall() == Stall::Short || (!can_retry && may_answer()) {
+            tokio::time::sleep(STALL_PAUSE).await;
+        }
+        self.check_disk()
+    }
+
+    /// Takes the partition offline if its directory has failed, and returns whether it was online.
+    /// `known` returns its registration in the metadata, in case a thread is stuck with its own.
+    pub(crate) fn leave_failed_disk(&self, known: impl FnOnce() -> Option<Arc<PartitionRegistration>>) -> bool {
+        let is_failed = |disk: &Option<Arc<DirHealth>>| disk.as_ref().is_some_and(|disk| !disk.is_online());
+        if !is_failed(&self.state.disk()) {
+            return false;
+        }
+        let was_online = if let Some(mut state) = self.state.try_write() {
+            // A move may have ended just now.
+            if self.state.disk().take_if(|disk| !disk.is_online()).is_none() {
+                return false;
+            }
+            state.lose_log(&self.host).is_some()
+        } else {
+            let known = known();
+            let (gone, registration) = (known.is_none(), known.unwrap_or_else(unassigned));
+            if !self.state.replace(State {
+                log: None,
+                registration,
+                gone,
+                leading_since: None,
+                deposed_ms: None,
+                followers: None,
+                standing: Standing::Unknown,
+            }) {
+                // The next call tries the lock again.
+                return false;
+            }
+            *self.state.disk() = None;
+            self.host.note_missing_log();
+            true
+        };
+        self.wake_all();
+        was_online
+    }
+}
+
+/// Returns the registration of a partition that the metadata no longer has.
+fn unassigned() -> Arc<PartitionRegistration> {
+    Arc::new(PartitionRegistration {
+        replicas: Vec::new(),
+        directories: Vec::new(),
+        isr: Vec::new(),
+        removing_replicas: Vec::new(),
+        adding_replicas: Vec::new(),
+        elr: Vec::new(),
+        last_known_elr: Vec::new(),
+        leader: -1,
+        leader_recovery_state: LeaderRecoveryState::Recovered,
+        leader_epoch: -1,
+        partition_epoch: -1,
+    })
+}

@@ -1,0 +1,93 @@
+//! The lock of a partition's state. Appends hold it while they call the disk, and may never return.
+//!
+//! So no thread sleeps inside the lock: one that finds it taken tries again, and sees meanwhile what
+//! becomes of the disk. When that has failed, another state takes the place of the locked one.
+//!
+//! Invariant: readers wait for a writer that waits, unless the disk is stalled. Otherwise appends that
+//! overlap would keep it out for ever.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
+
+use ottla_log::internal::{Stall, is_any_stalled};
+use ottla_log::storage::dir_health::DirHealth;
+use ottla_wire::internal::sync::{Mutex, RwLock};
+
+pub(super) struct StateLock<T> {
+    first: RwLock<T>,
+    replacement: OnceLock<Box<RwLock<T>>>,
+    waiting_writers: AtomicU32,
+    /// The directory of the partition's log.
+    disk: Mutex<Option<Arc<DirHealth>>>,
+}
+
+impl<T> StateLock<T> {
+    pub(super) fn new(state: T, disk: Option<Arc<DirHealth>>) -> StateLock<T> {
+        StateLock { first: RwLock::new(state), replacement: OnceLock::new(), waiting_writers: AtomicU32::new(0), disk: Mutex::new(disk) }
+    }
+
+    pub(super) fn disk(&self) -> MutexGuard<'_, Option<Arc<DirHealth>>> {
+        self.disk.lock()
+    }
+
+    #[inline]
+    pub(super) fn stall(&self) -> Stall {
+        if is_any_stalled() { self.disk().as_ref().map_or(Stall::None, |disk| disk.stall()) } else { Stall::None }
+    }
+
+    #[inline]
+    fn current(&self) -> &RwLock<T> {
+        match self.replacement.get() {
+            Some(replacement) => replacement,
+            None => &self.first,
+        }
+    }
+
+    #[inline]
+    pub(super) fn read(&self) -> RwLockReadGuard<'_, T> {
+        if self.waiting_writers.load(Ordering::Relaxed) == 0
+            && let Some(guard) = self.current().try_read()
+        {
+            return guard;
+        }
+        self.read_contended()
+    }
+
+    #[cold]
+    fn read_contended(&self) -> RwLockReadGuard<'_, T> {
+        let may_try = || self.waiting_writers.load(Ordering::Relaxed) == 0 || self.stall() != Stall::None;
+        retry(|| if may_try() { self.current().try_read() } else { None })
+    }
+
+    pub(super) fn write(&self) -> RwLockWriteGuard<'_, T> {
+        self.waiting_writers.fetch_add(1, Ordering::Relaxed);
+        let guard = retry(|| self.try_write());
+        self.waiting_writers.fetch_sub(1, Ordering::Relaxed);
+        guard
+    }
+
+    pub(super) fn try_write(&self) -> Option<RwLockWriteGuard<'_, T>> {
+        self.current().try_write()
+    }
+
+    /// Leaves the present state to those who hold it. Returns false if that was done before.
+    pub(super) fn replace(&self, state: T) -> bool {
+        self.replacement.set(Box::new(RwLock::new(state))).is_ok()
+    }
+}
+
+/// Each pause is an eighth of the time waited so far, so the lock is taken that much later at most.
+fn retry<G>(mut attempt: impl FnMut() -> Option<G>) -> G {
+    const SHORTEST: Duration = Duration::from_micros(10);
+    const LONGEST: Duration = Duration::from_millis(50);
+    let mut waited = Duration::ZERO;
+    loop {
+        if let Some(guard) = attempt() {
+            return guard;
+        }
+        let pause = (waited / 8).clamp(SHORTEST, LONGEST);
+        std::thread::sleep(pause);
+        waited += pause;
+    }
+}

@@ -1,0 +1,78 @@
+//! How a broker receives clients that know of its leadership before it does.
+//!
+//! The old leader tells clients who leads now (KIP-951), and they may ask the new leader before that
+//! has read the same metadata. If it refused them, they would wait for 100 ms or more before they try
+//! again. Kafka refuses them.
+//!
+//! Invariant: a connection waits 50 ms in a second, however many partitions and requests it has
+//! sent to the wrong broker.
+
+use std::sync::MutexGuard;
+use std::time::Duration;
+
+use ottla_wire::internal::sync::Mutex;
+use tokio::time::timeout;
+
+use super::Partition;
+use crate::replica_log::ReplicaLog;
+use crate::waiters::Waiter;
+
+/// How long a client waits for this broker to lead. All brokers read the metadata within
+/// milliseconds.
+const PATIENCE_MS: u64 = 50;
+/// After this time a connection may wait again.
+const RENEWAL_MS: u64 = 1000;
+/// For how long this broker expects clients that do not know yet that it no longer leads.
+const MEMORY_MS: u64 = 1000;
+
+/// How long one connection has waited for this broker to lead.
+#[derive(Debug, Default)]
+pub struct LeaderPatience(Mutex<Period>);
+
+#[derive(Debug, Default)]
+struct Period {
+    end_ms: u64,
+    left_ms: u64,
+}
+
+impl LeaderPatience {
+    fn period(&self, now_ms: u64) -> MutexGuard<'_, Period> {
+        let mut period = self.0.lock();
+        if now_ms >= period.end_ms {
+            *period = Period { end_ms: now_ms + RENEWAL_MS, left_ms: PATIENCE_MS };
+        }
+        period
+    }
+}
+
+impl<L: ReplicaLog> Partition<L> {
+    /// Waits a moment for this broker to become the leader, and returns whether it has. Returns false
+    /// at once if it has led until now, because then the client is the one with old metadata.
+    pub async fn is_about_to_lead(&self) -> bool {
+        self.comes_to_lead(&LeaderPatience::default()).await
+    }
+
+    /// As [`Partition::is_about_to_lead`], for as long as a connection has patience left.
+    #[doc(hidden)]
+    pub async fn comes_to_lead(&self, patience: &LeaderPatience) -> bool {
+        let (deposed_ms, begun_ms) = (self.state().deposed_ms, self.host.clock.monotonic_ms());
+        if deposed_ms.is_some_and(|at_ms| begun_ms.saturating_sub(at_ms) < MEMORY_MS) {
+            return false;
+        }
+        let left_ms = patience.period(begun_ms).left_ms;
+        if left_ms == 0 {
+            return self.state().leading_since.is_some();
+        }
+        let waiter = Waiter::new();
+        let _registration = self.register(&waiter);
+        let leads = async {
+            while self.state().leading_since.is_none() {
+                waiter.woken().await;
+            }
+        };
+        let leads = timeout(Duration::from_millis(left_ms), leads).await.is_ok();
+        let waited_ms = if leads { self.host.clock.monotonic_ms().saturating_sub(begun_ms) } else { left_ms };
+        patience.period(begun_ms).left_ms = left_ms.saturating_sub(waited_ms);
+        leads
+    }
+}

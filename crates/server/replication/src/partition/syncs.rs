@@ -1,0 +1,113 @@
+//! A partition's part in the group commit: whether it waits for a sync, and what follows from one.
+//!
+//! Invariant: the state is idle only after a check that no sync is due, with no request since. The
+//! log makes its request before the append ends, so who has appended and finds the state idle need
+//! not wait.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::Partition;
+use crate::replica_log::ReplicaLog;
+use crate::waiters::Waiter;
+
+const IDLE: u8 = 0;
+/// A sync must begin, even if one is under way.
+const WANTED: u8 = 1;
+const RUNNING: u8 = 2;
+/// The partition has lost its log before the records were synced.
+const FAILED: u8 = 3;
+
+/// Whether a partition waits for a sync.
+#[derive(Default)]
+pub(super) struct SyncState(AtomicU8);
+
+impl SyncState {
+    /// Called under the partition's write lock when it gets another log.
+    pub(super) fn forget_failure(&self) {
+        self.change(FAILED, IDLE);
+    }
+
+    fn get(&self) -> u8 {
+        self.0.load(Ordering::SeqCst)
+    }
+
+    fn set(&self, state: u8) {
+        self.0.store(state, Ordering::SeqCst);
+    }
+
+    /// Returns whether the state was `from`.
+    fn change(&self, from: u8, to: u8) -> bool {
+        self.0.compare_exchange(from, to, Ordering::SeqCst, Ordering::SeqCst).is_ok()
+    }
+}
+
+impl<L: ReplicaLog> Partition<L> {
+    /// Returns whether the log may have records that `flush.messages` wants synced, and that are not.
+    #[doc(hidden)]
+    pub fn awaits_sync(&self) -> bool {
+        self.sync_state.get() != IDLE
+    }
+
+    /// Waits until the syncs have ended or failed. Returns early if this broker stops following, since
+    /// a leader's syncs may never end.
+    pub(crate) async fn synced_as_follower(&self) {
+        let waiter = Waiter::new();
+        let _registration = self.register(&waiter);
+        while matches!(self.sync_state.get(), WANTED | RUNNING) && self.leader_to_follow().is_some() {
+            waiter.woken().await;
+        }
+    }
+}
+
+impl Partition {
+    /// Returns whether the leader's log has done what `flush.messages` asks for the records up to and
+    /// including `last_offset`. Fails as [`Partition::is_committed`] does.
+    #[doc(hidden)]
+    pub fn is_settled(&self, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
+        Ok(self.state().leader_log_since(self.host.broker_id, leader_epoch)?.settled_end_offset() > last_offset)
+    }
+
+    /// Notes that a sync is due. Returns whether the caller must have [`Partition::sync`] called.
+    pub(crate) fn want_sync(&self) -> bool {
+        let wanted = |state| (state != FAILED).then_some(WANTED);
+        self.sync_state.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, wanted) == Ok(IDLE)
+    }
+
+    /// Syncs the log if that is due, moves the leader's high watermark, and wakes the waiters. Returns
+    /// whether it must be called again.
+    pub(crate) fn sync(&self) -> bool {
+        self.sync_state.set(RUNNING);
+        let log = self.log().ok();
+        match log.as_ref().map(|log| log.sync_if_due()) {
+            Some(Ok(())) => {
+                let state = self.state();
+                if state.leader_log(self.host.broker_id).is_ok() {
+                    state.advance_high_watermark(&self.host);
+                }
+                drop(state);
+                let is_done = self.sync_state.change(RUNNING, IDLE);
+                self.waiters.wake_all();
+                !is_done
+            }
+            failed => {
+                let mut state = self.state_mut();
+                if state.log.as_ref().map(Arc::as_ptr).is_some_and(|current| Some(current) != log.as_ref().map(Arc::as_ptr)) {
+                    // The replica has moved to another directory meanwhile.
+                    return true;
+                }
+                self.sync_state.set(FAILED);
+                let lost = state.lose_log(&self.host);
+                drop(state);
+                // A log that is online was only closed, because it was deleted or the node stops.
+                if let (Some(Err(error)), Some(_)) = (failed, lost.filter(|log| !log.is_online())) {
+                    tracing::error!("{}: {error}; taking the partition offline", self.topic_partition);
+                }
+                self.wake_all();
+                false
+            }
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! What tiered storage does to a partition: expiry and early rolls on the leader, the rebuild on a
+//! follower.
+
+use ottla_log::internal::tier::RemoteEnd;
+use ottla_log::metadata::image::LeaderRecoveryState;
+use ottla_log::storage::errors::{AppendError, ReadError, StorageError};
+use ottla_log::storage::log::Log;
+use ottla_tiered_storage::backup::plan::is_restored;
+use ottla_tiered_storage::records::{METADATA_TOPIC, OWNER_TOPIC};
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::{Partition, PartitionAppendError, State};
+use crate::follower::Position;
+use crate::gaps::Gaps;
+use crate::host::Host;
+use crate::replica_log::ReplicaLog;
+
+/// Whether an empty log means that a tiered partition has no records. A replica is also empty when it is
+/// new, has lost its disk, was cut below its local start, or was killed during a rebuild.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Standing {
+    Unknown,
+    /// It follows in the ISR, so it has all committed records.
+    InSync,
+    /// It was elected, and serves nobody until it knows what the store has.
+    AwaitsStore,
+    /// It was elected, and has taken what the store has.
+    Compared,
+    /// It was elected from the ISR, so it has heard where the last leader's log started.
+    Succeeded,
+}
+
+/// What the store has for a replica that was elected with an empty or short log.
+pub struct Inheritance {
+    pub log_start_offset: i64,
+    /// The end of the remote records, and the batches that end the transactions which are open there.
+    pub end: Option<(RemoteEnd, Vec<u8>)>,
+}
+
+impl Inheritance {
+    fn apply(self, log: &Log) -> Result<(), StorageError> {
+        let start = self.log_start_offset;
+        let Some((end, markers)) = self.end.filter(|(end, _)| end.next_offset >= log.log_end_offset()) else {
+            if start > log.log_end_offset() {
+                return log.truncate_fully_and_start_at(start);
+            }
+            // Only committed records are deleted.
+            log.maybe_increment_high_watermark(start);
+            return log.maybe_increment_log_start_offset(start).map(drop);
+        };
+        log.continue_after(start, &end)?;
+        if markers.is_empty() {
+            return Ok(());
+        }
+        match log.append_as_follower(&markers) {
+            Ok(_) => log.flush(),
+            Err(AppendError::Storage(error)) => Err(error),
+            Err(error) => Err(StorageError::new(log.dir(), std::io::Error::other(error.to_string()))),
+        }
+    }
+}
+
+impl<L: ReplicaLog> State<L> {
+    pub(super) fn next_standing(&self, host: &Host) -> Standing {
+        let registration = &self.registration;
+        let Some(log) = self.log.as_ref().filter(|log| log.is_tiered() && host.is_registered()) else { return Standing::Unknown };
+        if registration.leader != host.broker_id {
+            return if registration.has_leader() && registration.isr.contains(&host.broker_id) {
+                Standing::InSync
+            } else {
+                Standing::Unknown
+            };
+        }
+        let is_clean = self.standing == Standing::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
+        // A leader that was paused can read of its successor and of its own return in one change.
+        let has_stayed = self.leading_since.is_some() && !(self.is_unclean() && log.latest_epoch() < Some(registration.leader_epoch));
+        let is_trusted = is_clean || self.standing == Standing::Compared || has_stayed || registration.leader_epoch == 0;
+        let has_tiered =
+            || [METADATA_TOPIC, OWNER_TOPIC].iter().any(|name| host.image().topics.topic(name).is_some()) || is_restored(&host.image());
+        // No other replica would show that this one's disk was set back.
+        let is_alone = registration.replicas.len() == 1;
+        let must_ask = !is_trusted && (is_alone || self.seems_short(log)) && has_tiered();
+        match must_ask {
+            true => Standing::AwaitsStore,
+            false if is_clean || self.standing == Standing::Succeeded => Standing::Succeeded,
+            false => Standing::Unknown,
+        }
+    }
+
+    fn is_unclean(&self) -> bool {
+        self.registration.leader_recovery_state != LeaderRecoveryState::Recovered && self.registration.replicas.len() > 1
+    }
+
+    fn seems_short(&self, log: &L) -> bool {
+        let end = log.log_end_offset();
+        // A log that was just rebuilt lacks the markers of the transactions that are open in the store.
+        let is_rebuilt = log.local_log_start_offset() == end && (self.is_unclean() || log.last_stable_offset() < end);
+        log.log_start_offset() == end || is_rebuilt || log.has_lost_end()
+    }
+
+    /// Has the log of a replica that does not lead remember what a restart would make it forget.
+    pub(super) fn keep_standing(&self) -> Result<(), StorageError> {
+        match (&self.log, self.standing) {
+            (Some(log), Standing::InSync) => log.set_lost_end(false),
+            (Some(log), Standing::AwaitsStore) if self.is_unclean() => log.set_lost_end(true),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Partition {
+    /// Returns whether this broker was elected with an empty or short log, and waits for
+    /// [`Partition::lead_after`].
+    #[doc(hidden)]
+    pub fn awaits_store(&self) -> bool {
+        self.state().standing == Standing::AwaitsStore
+    }
+
+    /// Returns whether the log itself suggests that the store has records beyond it.
+    #[doc(hidden)]
+    pub fn seems_short(&self) -> bool {
+        let state = self.state();
+        state.log.as_ref().is_none_or(|log| state.seems_short(log))
+    }
+
+    /// Returns whether an earlier leader may have moved the log start without this one.
+    #[doc(hidden)]
+    pub fn may_have_missed_start(&self) -> bool {
+        let state = self.state();
+        state.standing != Standing::Succeeded && state.registration.replicas.len() > 1
+    }
+
+    /// Begins to lead in `leader_epoch`, with what the store has.
+    #[doc(hidden)]
+    pub fn lead_after(&self, leader_epoch: i32, inheritance: Inheritance) -> Result<(), ErrorCode> {
+        self.check_disk()?;
+        let begun = {
+            let mut state = self.state_mut();
+            state.check_leader_epoch(leader_epoch)?;
+            if state.gone || state.standing != Standing::AwaitsStore {
+                return Ok(());
+            }
+            let log = state.log.clone().ok_or(ErrorCode::KafkaStorageError)?;
+            let inherited = if log.is_tiered() { inheritance.apply(&log) } else { Ok(()) };
+            inherited.and_then(|()| {
+                state.standing = Standing::Compared;
+                state.take_role(&self.host, true)
+            })
+        };
+        self.wake_all();
+        begun.inspect_err(|error| self.log_failed(error)).map_err(|_| ErrorCode::KafkaStorageError)
+    }
+
+    /// Moves the log start forward to `offset`, durably, if this broker leads in `leader_epoch`.
+    #[doc(hidden)]
+    pub fn expire_before(&self, leader_epoch: i32, offset: i64) -> Result<(), ErrorCode> {
+        self.check_disk()?;
+        let state = self.state();
+        state.check_leader_epoch(leader_epoch)?;
+        let deleted = state.leader_log(self.host.broker_id)?.delete_records_before(offset);
+        drop(state);
+        self.wake_all();
+        match deleted {
+            Ok(_) => Ok(()),
+            Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),
+            Err(ReadError::Storage(error)) => {
+                self.log_failed(&error);
+                Err(ErrorCode::KafkaStorageError)
+            }
+        }
+    }
+
+    /// Returns the lowest log start offset of the in-sync replicas, as far as this leader has heard.
+    #[doc(hidden)]
+    pub fn isr_log_start_offset(&self) -> Result<i64, ErrorCode> {
+        self.check_disk()?;
+        let state = self.state();
+        let own = state.leader_log(self.host.broker_id)?.log_start_offset();
+        Ok(state.followers().map_or(own, |followers| followers.lowest_start_of(&state.registration.isr, own)))
+    }
+
+    /// Runs `work` while no move or repair replaces the log.
+    pub(crate) fn with_same_log<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _state = self.state();
+        work()
+    }
+
+    /// Closes the active segment if this broker uploads the partition. Returns false if that must wait:
+    /// while earlier segments are not uploaded, a roll would only make more files.
+    #[doc(hidden)]
+    pub fn roll_for_upload(&self) -> bool {
+        if self.is_stalled() {
+            return false;
+        }
+        let state = self.state();
+        let Ok(log) = state.leader_log(self.host.broker_id) else { return true };
+        if log.tier_config().is_none_or(|config| config.copy_disable) {
+            return true;
+        }
+        // A failure has taken the directory offline, or the disk is full.
+        let Some((highest, active)) = log.highest_remote_offset().zip(log.local_segments().ok().and_then(|mut all| all.pop())) else {
+            return false;
+        };
+        active.size_bytes == 0 || (active.base_offset <= log.log_start_offset().max(highest + 1) && log.roll().is_ok())
+    }
+
+    /// Returns the offset that the uploads must reach for this follower to skip them. It gives up its
+    /// own records for that, so it must save more than those or a whole segment. `records` are the
+    /// next that it would copy, and show how large an offset is.
+    pub(crate) fn worthwhile_skip(&self, records: &[u8]) -> Option<i64> {
+        let log = self.log().ok().filter(|log| log.tier_config().is_some_and(|config| config.skips_uploaded))?;
+        let log_end_offset = log.log_end_offset();
+        let offsets = Batches::new(records).map_while(Result::ok).last()?.header().next_offset().saturating_sub(log_end_offset);
+        let offset_bytes = (records.len() as u64).checked_div(u64::try_from(offsets).ok()?)?.max(1);
+        let bytes = log.size_bytes().min(log.config().segment_bytes.unsigned_abs().into());
+        Some(log_end_offset.saturating_add_unsigned(bytes / offset_bytes))
+    }
+
+    /// Empties the log of this follower, which continues after a remote segment. One that is ahead of it
+    /// keeps its later records, and leaves only those up to its gap to the store.
+    pub(crate) fn continue_after(&self, leader_epoch: i32, start: i64, end: &RemoteEnd) -> Result<Position, PartitionAppendError> {
+        let registration = self.registration();
+        let can_lead = registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id);
+        let refusal = |reason: &str| Err(AppendError::UnexpectedAppendOffset(reason.to_owned()));
+        self.follow(leader_epoch, |log| {
+            if !log.is_tiered() || start < 0 {
+                return refusal("this broker and the leader do not agree yet that the topic is tiered");
+            }
+            // Only a replica that has asked about a gap can be ahead of the uploads.
+            if end.next_offset < log.log_end_offset() {
+                let gap_end = self.gaps().first_end().filter(|gap_end| *gap_end <= end.next_offset.min(log.high_watermark()));
+                if let Some(gap_end) = gap_end {
+                    log.shed_before(gap_end)?;
+                    self.gaps().forget_below(gap_end);
+                    return Ok(());
+                }
+                if can_lead {
+                    return refusal("this replica may have a hole, and keeps its later records while it can be elected");
+                }
+            }
+            log.continue_after(start, end)?;
+            *self.gaps() = Gaps::default();
+            Ok(())
+        })
+        .inspect(|_| self.waiters.wake_all())
+    }
+}

@@ -1,0 +1,56 @@
+//! Asks another replica for its offsets. Except for those of `end_of_epoch`, the errors are phrases
+//! that lack their subject.
+
+use ottla_client::conn::Connection;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use ottla_wire::protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
+
+pub struct PeerOffsets {
+    pub local_log_start_offset: i64,
+    pub log_end_offset: i64,
+    /// Its log starts before its disk does.
+    pub relies_on_store: bool,
+}
+
+/// Returns the epoch and the offset that a special timestamp stands for.
+pub(super) async fn list_offset(
+    connection: &Connection,
+    name: &TopicPartition,
+    replica_id: i32,
+    current_leader_epoch: i32,
+    timestamp: i64,
+) -> Result<(i32, i64), String> {
+    let asked = ListOffsetsPartition { partition_index: name.partition, current_leader_epoch, timestamp, ..Default::default() };
+    let topics = vec![ListOffsetsTopic { name: name.topic.clone(), partitions: vec![asked], ..Default::default() }];
+    let request = ListOffsetsRequest { replica_id, topics, ..Default::default() };
+    let response = connection.send(&request).await.map_err(|error| format!("does not answer: {error}"))?;
+    answer(response.topics.first().and_then(|it| it.partitions.first()).map(|it| (it.error_code, it.leader_epoch, it.offset)))
+}
+
+/// Takes the error code, the epoch and the offset of a response.
+pub(super) fn answer(found: Option<(i16, i32, i64)>) -> Result<(i32, i64), String> {
+    let (code, epoch, offset) = found.ok_or("leaves the partition out of its response")?;
+    match ErrorCode::from_code(code) {
+        ErrorCode::None => Ok((epoch, offset)),
+        ErrorCode::TopicAuthorizationFailed => Err("does not say its offsets; give the brokers Describe on the topic".to_owned()),
+        error => Err(format!("responds with {}", error.name())),
+    }
+}
+
+/// Returns the leader's largest epoch that is not above `leader_epoch`, and where it ends.
+pub(super) async fn end_of_epoch(
+    connection: &Connection,
+    name: &TopicPartition,
+    (replica_id, current_leader_epoch): (i32, i32),
+    leader_epoch: i32,
+) -> Result<(i32, i64), String> {
+    let asked = OffsetForLeaderPartition { partition: name.partition, current_leader_epoch, leader_epoch, ..Default::default() };
+    let topics = vec![OffsetForLeaderTopic { topic: name.topic.clone(), partitions: vec![asked], ..Default::default() }];
+    let response = connection.send(&OffsetForLeaderEpochRequest { replica_id, topics, ..Default::default() }).await;
+    let response = response.map_err(|error| error.to_string())?;
+    let found = response.topics.first().and_then(|it| it.partitions.first());
+    answer(found.map(|it| (it.error_code, it.leader_epoch, it.end_offset))).map_err(|problem| format!("the leader {problem}"))
+}

@@ -1,0 +1,542 @@
+//! All partitions of this broker. It follows the metadata, and creates, updates and deletes their
+//! logs accordingly. Sources: `ReplicaManager`, `BrokerMetadataPublisher`.
+//!
+//! Invariants:
+//! - No log changes before an image contains the registration of this process. An earlier image may
+//!   be old, and a process that is refused has no replicas.
+//! - From then on a partition exists here if and only if the newest image lists this broker among
+//!   its replicas.
+//! - When [`Replicas::publish`] returns, clients can produce to the partitions in the image. The
+//!   exception to both is a partition on a stalled disk; see `changes`.
+//! - An I/O error takes a log directory offline. Its partitions respond with KAFKA_STORAGE_ERROR,
+//!   and all others continue.
+//! - No empty log takes the place of one that may lie in an offline directory.
+
+mod changes;
+#[doc(hidden)]
+pub mod peers;
+mod strays;
+mod switch_off;
+mod tiers;
+mod upload_room;
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap};
+use std::num::NonZeroU32;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+
+use ottla_wire::internal::sync::{Mutex, RwLock};
+use tracing::{debug, error, info, warn};
+
+use self::changes::{Arrears, Change};
+#[doc(hidden)]
+pub use self::tiers::TierConfigs;
+use ottla_log::metadata::delta::MetadataDelta;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory};
+use ottla_log::metadata::publisher::Publisher;
+use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::log::Log;
+use ottla_log::storage::log_dirs::{LogDirs, LogDirsError};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use self::tiers::Tiers;
+use super::fencing;
+use super::fetcher::Fetchers;
+use super::group_commit::GroupCommit;
+use super::host::Host;
+use super::leader_session::PartitionKey;
+use super::partition::Partition;
+
+/// `replica.lag.time.max.ms` by default.
+const MAX_LAG_MS: u64 = 30_000;
+
+/// Returns the effective log configs of a topic in an image.
+pub type LogConfigs = Box<dyn Fn(&MetadataImage, &str) -> Arc<LogConfig> + Send + Sync>;
+
+/// Returns the `max.decompressed.message.bytes` of a topic in an image, if it limits anything.
+#[doc(hidden)]
+pub type RecordLimits = Box<dyn Fn(&MetadataImage, &str) -> Option<NonZeroU32> + Send + Sync>;
+
+/// Every partition with a replica on this broker.
+pub struct Replicas {
+    host: Arc<Host>,
+    log_dirs: Arc<LogDirs>,
+    log_configs: LogConfigs,
+    /// The configs of a topic without overrides, as of the last image.
+    log_defaults: Mutex<Arc<LogConfig>>,
+    record_limits: RecordLimits,
+    topics: RwLock<HashMap<String, HostedTopic>>,
+    /// The last image that was applied to the partitions.
+    image: RwLock<Arc<MetadataImage>>,
+    /// The first image with the registration of this process was applied.
+    loaded: AtomicBool,
+    /// Held while partitions get or lose their logs. Source: `replicaStateChangeLock`.
+    changing: Mutex<()>,
+    /// The partitions that get no log, because theirs may lie in an offline directory although the
+    /// metadata does not say so.
+    lost: Mutex<BTreeSet<PartitionKey>>,
+    /// They copy the partitions that other brokers lead.
+    fetchers: OnceLock<Fetchers>,
+    group_commit: GroupCommit,
+    arrears: Mutex<Arrears>,
+    tiers: Tiers,
+    strays: strays::Strays,
+    /// Set by [`Replicas::shared`].
+    this: Weak<Replicas>,
+}
+
+struct HostedTopic {
+    id: Uuid,
+    partitions: HashMap<i32, Arc<Partition>>,
+}
+
+impl Replicas {
+    /// Returns replicas on loaded log directories. There are no partitions until the first image is
+    /// published.
+    pub fn new(broker_id: i32, log_dirs: Arc<LogDirs>, log_configs: LogConfigs) -> Replicas {
+        Replicas::on(Arc::new(Host::new(broker_id, SystemClock::shared(), MAX_LAG_MS)), log_dirs, log_configs)
+    }
+
+    /// As [`Replicas::new`], for a broker with its own clock and limits.
+    pub fn on(host: Arc<Host>, log_dirs: Arc<LogDirs>, log_configs: LogConfigs) -> Replicas {
+        Replicas {
+            group_commit: GroupCommit::new(Arc::clone(&host.clock)),
+            host,
+            log_dirs,
+            log_configs,
+            log_defaults: Mutex::default(),
+            record_limits: Box::new(|_, _| None),
+            topics: RwLock::default(),
+            image: RwLock::default(),
+            loaded: AtomicBool::new(false),
+            changing: Mutex::default(),
+            lost: Mutex::default(),
+            fetchers: OnceLock::new(),
+            arrears: Mutex::default(),
+            tiers: Tiers::default(),
+            strays: Default::default(),
+            this: Weak::new(),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn with_record_limits(self, record_limits: RecordLimits) -> Replicas {
+        Replicas { record_limits, ..self }
+    }
+
+    /// Copies the partitions that other brokers lead. Called before the first image is published.
+    pub fn fetch_with(&self, fetchers: Fetchers) {
+        let _ = self.fetchers.set(fetchers);
+    }
+
+    #[doc(hidden)]
+    pub fn fetchers(&self) -> Option<&Fetchers> {
+        self.fetchers.get()
+    }
+
+    /// Stops copying partitions from other brokers, and returns once no log changes by it.
+    pub async fn stop_fetching(&self) {
+        if let Some(fetchers) = self.fetchers.get() {
+            fetchers.stop().await;
+        }
+    }
+
+    /// Fetches partitions from their present leaders.
+    fn assign_fetchers<'a>(&self, partitions: impl IntoIterator<Item = &'a Arc<Partition>>) {
+        let (stalled, others): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|partition| partition.is_stalled());
+        if let Some(fetchers) = self.fetchers.get() {
+            fetchers.assign(others);
+        }
+        stalled.iter().for_each(|partition| self.host.put_off(partition.topic_partition()));
+    }
+
+    /// Has the appends of a partition share their syncs. Called when it has got another log.
+    #[doc(hidden)]
+    pub fn share_syncs(&self, partition: &Arc<Partition>) {
+        self.group_commit.serve(partition);
+    }
+
+    pub fn host(&self) -> &Arc<Host> {
+        &self.host
+    }
+
+    pub fn broker_id(&self) -> i32 {
+        self.host.broker_id
+    }
+
+    pub fn log_dirs(&self) -> &Arc<LogDirs> {
+        &self.log_dirs
+    }
+
+    /// Returns the partition, no matter which broker leads it. Fails with
+    /// UNKNOWN_TOPIC_OR_PARTITION if the cluster has no such partition, and with
+    /// NOT_LEADER_OR_FOLLOWER if it has no replica here.
+    pub fn partition(&self, topic: &str, partition: i32) -> Result<Arc<Partition>, ErrorCode> {
+        let topics = self.topics.read();
+        if let Some(found) = topics.get(topic).and_then(|hosted| hosted.partitions.get(&partition)) {
+            return Ok(Arc::clone(found));
+        }
+        drop(topics);
+        match self.image().topics.partition(topic, partition) {
+            Some(_) => Err(ErrorCode::NotLeaderOrFollower),
+            None => Err(ErrorCode::UnknownTopicOrPartition),
+        }
+    }
+
+    /// Returns all partitions on this broker in any order.
+    pub fn partitions(&self) -> Vec<Arc<Partition>> {
+        let topics = self.topics.read();
+        topics.values().flat_map(|hosted| hosted.partitions.values().cloned()).collect()
+    }
+
+    /// Returns the partitions whose ISR must be checked; see [`Partition::take_lag`].
+    pub(super) fn take_lagging(&self) -> Vec<Arc<Partition>> {
+        let topics = self.topics.read();
+        topics.values().flat_map(|hosted| hosted.partitions.values()).filter(|partition| partition.take_lag()).cloned().collect()
+    }
+
+    /// Returns the last image that was applied to the partitions. Coordinators use this one,
+    /// because `broker::image()` is updated later, after all publishers.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        Arc::clone(&self.image.read())
+    }
+
+    /// Returns the directory that the controller should know for a replica, if there is one.
+    #[doc(hidden)]
+    pub fn directory_to_report(&self, partition: &Partition) -> Option<Uuid> {
+        if self.lost.lock().contains(&key_of(partition)) || self.tiers.is_refused(key_of(partition)) {
+            return Some(directory::LOST);
+        }
+        // A log that is online and not in use is a copy of one in an offline directory, and may be
+        // older.
+        let is_unused = !partition.is_stalled() && partition.log().is_err() && self.log_dirs.log(partition.topic_partition()).is_some();
+        self.log_dirs.announced_directory_of(partition.topic_partition()).filter(|_| !is_unused)
+    }
+
+    /// Takes the partitions offline whose log directory has failed since the last call, and ends
+    /// their fetches. Called about once a second.
+    pub fn take_failed_logs_offline(&self) {
+        if !self.log_dirs.has_offline_directory() {
+            return;
+        }
+        let mut partitions = 0_usize;
+        for partition in self.partitions() {
+            let name = partition.topic_partition();
+            let known = || self.host.image().topics.topic_by_id(partition.topic_id())?.partition(name.partition).cloned();
+            if partition.leave_failed_disk(known) {
+                debug!("{name} is offline with its log directory");
+                self.assign_fetchers([&partition]);
+                // An image that was applied meanwhile may have gone to the state that was replaced.
+                self.host.put_off(name);
+                partitions += 1;
+            }
+        }
+        if partitions > 0 {
+            warn!(partitions, "replicas have gone offline with their log directory; kafka-log-dirs shows which directory has failed");
+        }
+    }
+
+    /// Retries to create logs that could not be created when their partitions were assigned,
+    /// because the disk was full. Called about once a second.
+    pub fn open_missing_logs(&self) {
+        if !self.host.take_missing_log() {
+            return;
+        }
+        let is_missing =
+            |partition: &Arc<Partition>| partition.is_stalled() || (partition.log().is_err() && !self.tiers.is_refused(key_of(partition)));
+        let missing: Vec<_> = self.partitions().into_iter().filter(is_missing).collect();
+        if !missing.is_empty() {
+            self.host.note_missing_log();
+        }
+        self.assign_fetchers(&missing);
+        // An image that is being applied may take long, and the next call tries again.
+        let Some(_changing) = self.changing.try_lock() else { return };
+        let image = self.image();
+        let wanted = missing.iter().filter(|partition| !partition.is_stalled() && self.can_open_log(partition));
+        self.change_all(&image, wanted.map(|partition| (Change::OpenLog, partition.topic_partition().clone())).collect());
+    }
+
+    fn can_open_log(&self, partition: &Partition) -> bool {
+        let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
+        self.log_dirs.can_create(partition.topic_partition(), assigned) && !self.lost.lock().contains(&key_of(partition))
+    }
+
+    /// Returns whether the partition has got a log.
+    fn open_missing_log(&self, partition: &Arc<Partition>, image: &MetadataImage) -> bool {
+        let topic_partition = partition.topic_partition();
+        if partition.log().is_ok() || self.tiers.is_refused(key_of(partition)) || !self.can_open_log(partition) {
+            return false;
+        }
+        let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
+        let config = (self.log_configs)(image, &topic_partition.topic);
+        let Ok(log) = self.log_dirs.create(topic_partition, partition.topic_id(), assigned, config) else { return false };
+        self.tier_new_log(&log, self.tier_config(image, &topic_partition.topic), &partition.registration());
+        info!("created the log of {topic_partition}");
+        partition.set_online(log);
+        self.share_syncs(partition);
+        true
+    }
+
+    /// Wakes the readers of the partitions whose log start retention has moved, because fetch
+    /// sessions would not look. Called about once a second.
+    #[doc(hidden)]
+    pub fn wake_after_retention(&self) {
+        for shortened in self.log_dirs.take_shortened() {
+            if let Ok(partition) = self.partition(&shortened.topic, shortened.partition) {
+                partition.wake_all();
+            }
+        }
+    }
+
+    /// Returns whether the defaults of logs have changed since the last call. They change without a
+    /// record when the file behind a config's reference appears.
+    fn renew_log_defaults(&self, image: &MetadataImage) -> bool {
+        let new = (self.log_configs)(image, "");
+        let mut known = self.log_defaults.lock();
+        std::mem::replace(&mut *known, Arc::clone(&new)) != new
+    }
+
+    /// Creates all partitions of this broker, with the logs that are on its disks.
+    fn apply_first(&self, image: &MetadataImage) {
+        self.renew_log_defaults(image);
+        self.set_strays_aside(image);
+        let mut partitions = Vec::new();
+        for topic in image.topics.iter() {
+            partitions.extend(topic.partitions.iter().filter_map(|(&index, registration)| self.apply(topic, index, registration, image)));
+        }
+        self.loaded.store(true, Ordering::SeqCst);
+        self.assign_fetchers(&partitions);
+        info!("serving {} partitions", partitions.len());
+        let offline = partitions.iter().filter(|partition| partition.log().is_err()).count().saturating_sub(self.refused_partitions());
+        if offline > 0 {
+            warn!(partitions = offline, "replicas are offline without their logs; kafka-log-dirs shows whether a directory has failed");
+        }
+    }
+
+    fn apply_delta(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        for (&(topic_id, index), &leader_epoch) in ottla_log::internal::doubtful_elections(delta) {
+            let hosted = image.topics.topic_by_id(topic_id).and_then(|topic| self.partition(&topic.name, index).ok());
+            hosted.iter().for_each(|partition| partition.agreement.doubt(leader_epoch));
+        }
+        let mut changes = Vec::new();
+        for topic in delta.deleted_topics() {
+            let hosted = topic.partitions.keys().map(|&index| TopicPartition::new(topic.name.clone(), index));
+            changes.extend(hosted.filter(|name| self.is_hosted(name)).map(|name| (Change::Remove, name)));
+        }
+        for (topic, changed) in delta.changed_topics() {
+            for &index in &changed.partitions {
+                let name = TopicPartition::new(topic.name.clone(), index);
+                if topic.partition(index).is_some_and(|it| it.replicas.contains(&self.host.broker_id)) || self.is_hosted(&name) {
+                    changes.push((Change::Apply, name));
+                }
+            }
+        }
+        self.change_all(image, changes);
+        let changed = delta.changed_configs();
+        let has_new_defaults = self.renew_log_defaults(image);
+        if has_new_defaults || !changed.is_empty() {
+            let concerns_all = has_new_defaults
+                || changed.contains(&ConfigResource::broker_default())
+                || changed.contains(&ConfigResource::broker(self.host.broker_id));
+            let concerns = |topic: &str| concerns_all || changed.contains(&ConfigResource::topic(topic));
+            self.change_hosted(image, Change::Configure, concerns);
+        }
+    }
+
+    fn is_hosted(&self, name: &TopicPartition) -> bool {
+        self.partition(&name.topic, name.partition).is_ok()
+    }
+
+    /// Makes a change to the partitions of all topics that `concerns` accepts.
+    fn change_hosted(&self, image: &Arc<MetadataImage>, change: Change, concerns: impl Fn(&str) -> bool) {
+        let partitions = self.partitions();
+        let names = partitions.iter().map(|partition| partition.topic_partition()).filter(|name| concerns(&name.topic));
+        self.change_all(image, names.map(|name| (change, name.clone())).collect());
+    }
+
+    /// Has all partitions stop leading and following, because this process is no longer the
+    /// registered one, or begin again.
+    fn take_roles_again(&self, image: &Arc<MetadataImage>) {
+        if !self.host.is_registered() {
+            let id = self.host.broker_id;
+            error!("broker {id} was unregistered or is another process now, so this one neither leads nor follows; stop it");
+        }
+        self.change_hosted(image, Change::Retake, |_| true);
+    }
+
+    /// Creates or updates one partition, and returns it unless it has no replica here.
+    fn apply(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        registration: &Arc<PartitionRegistration>,
+        image: &MetadataImage,
+    ) -> Option<Arc<Partition>> {
+        if !registration.replicas.contains(&self.host.broker_id) {
+            self.remove(&topic.name, index, Some(topic.id));
+            return None;
+        }
+        let existing = {
+            let topics = self.topics.read();
+            topics.get(&topic.name).filter(|hosted| hosted.id == topic.id).and_then(|hosted| hosted.partitions.get(&index).cloned())
+        };
+        if let Some(partition) = existing {
+            // A replica that learns of its election and of this change at once has not led at the change.
+            if partition.log().is_ok_and(|log| log.is_tiered()) && self.tier_config(image, &topic.name).is_none() {
+                self.configure_tier(&partition, image);
+            }
+            partition.update(registration);
+            return Some(partition);
+        }
+        let topic_partition = TopicPartition::new(topic.name.clone(), index);
+        let log = self.open_log(&topic_partition, topic, registration, image);
+        let partition = Arc::new(Partition::new(&self.host, topic_partition, topic.id, Arc::clone(registration), log));
+        partition.set_max_decompressed_message_bytes((self.record_limits)(image, &topic.name));
+        self.share_syncs(&partition);
+        let replaced = {
+            let mut topics = self.topics.write();
+            // A disk may have held this thread up while later images were applied.
+            self.host.image().topics.topic_by_id(topic.id)?;
+            let new = || HostedTopic { id: topic.id, partitions: HashMap::new() };
+            let hosted = topics.entry(topic.name.clone()).or_insert_with(new);
+            let replaced = (hosted.id != topic.id).then(|| std::mem::replace(hosted, new()));
+            let Entry::Vacant(place) = hosted.partitions.entry(index) else { return None };
+            place.insert(Arc::clone(&partition));
+            replaced
+        };
+        // The topic was deleted and created again. Requests that wait for the old partitions must learn
+        // that they are gone.
+        for old in replaced.iter().flat_map(|hosted| hosted.partitions.values()) {
+            old.set_gone();
+            self.assign_fetchers([old]);
+        }
+        if partition.log().is_err() {
+            self.host.note_missing_log();
+        }
+        Some(partition)
+    }
+
+    /// Returns the partition's log, or logs why it is not available and returns None.
+    fn open_log(
+        &self,
+        topic_partition: &TopicPartition,
+        topic: &TopicImage,
+        registration: &PartitionRegistration,
+        image: &MetadataImage,
+    ) -> Option<Arc<Log>> {
+        let tier_config = self.tier_config(image, &topic.name);
+        if self.tier_or_refuse(topic, topic_partition, tier_config, false) {
+            return None;
+        }
+        let assigned = assigned_directory(registration, self.host.broker_id);
+        if self.log_dirs.may_be_offline(assigned) {
+            // The start has one warning for all of them.
+            if self.loaded.load(Ordering::SeqCst) {
+                warn!("{topic_partition} is offline with its log directory");
+            }
+            return None;
+        }
+        // The controller learns of a new or moved log a moment later, so before the start the log may
+        // have got into a directory that is offline now. An empty one would then lead in its place.
+        let is_missing = || self.log_dirs.has_offline_directory() && self.log_dirs.directory_of(topic_partition).is_none();
+        if !self.loaded.load(Ordering::SeqCst) && may_lead(registration, self.host.broker_id) && is_missing() {
+            warn!("{topic_partition} is offline, because its log may be in an offline directory; mend that, or remove it from log.dirs");
+            self.lost.lock().insert((topic.id, topic_partition.partition));
+            return None;
+        }
+        let config = (self.log_configs)(image, &topic.name);
+        let is_kept = self.log_dirs.log(topic_partition).is_some_and(|log| log.topic_id().is_none_or(|id| id == topic.id));
+        let created = match self.log_dirs.create(topic_partition, topic.id, assigned, Arc::clone(&config)) {
+            Err(LogDirsError::InconsistentTopicId { found, wanted, .. }) => {
+                warn!("the log of {topic_partition} belongs to an older topic of that name ({found}, not {wanted}); setting it aside");
+                self.log_dirs.mark_stray(topic_partition).and_then(|()| self.log_dirs.create(topic_partition, topic.id, assigned, config))
+            }
+            result => result,
+        };
+        match created {
+            Ok(log) if is_kept => {
+                self.set_tier_config(&log, tier_config);
+                Some(log)
+            }
+            Ok(log) => {
+                self.tier_new_log(&log, tier_config, registration);
+                Some(log)
+            }
+            Err(failure) => {
+                error!("could not create the log of {topic_partition}: {failure}");
+                None
+            }
+        }
+    }
+
+    /// Removes a partition, and deletes its log unless that may have a record's last copy. `topic_id` is
+    /// `None` if its topic was deleted.
+    fn remove(&self, topic: &str, index: i32, topic_id: Option<Uuid>) {
+        let removed = {
+            let mut topics = self.topics.write();
+            let Some(hosted) = topics.get_mut(topic) else { return };
+            let removed = hosted.partitions.remove(&index);
+            if hosted.partitions.is_empty() {
+                topics.remove(topic);
+            }
+            removed
+        };
+        let Some(partition) = removed else { return };
+        // A partition that is offline because it cannot be tiered does not know its log.
+        let log = self.log_dirs.log(partition.topic_partition()).filter(|_| topic_id == Some(partition.topic_id()));
+        let kept = log.filter(|log| partition.agreement.may_have_last_copy(log));
+        partition.set_gone();
+        self.lost.lock().remove(&key_of(&partition));
+        self.tiers.set_refused(key_of(&partition), false);
+        self.assign_fetchers([&partition]);
+        if let Some(log) = kept {
+            self.set_replaced_aside(&log);
+        } else if let Err(failure) = self.log_dirs.delete(partition.topic_partition()) {
+            error!("the log of {} could not be deleted: {failure}", partition.topic_partition());
+        }
+    }
+}
+
+/// Returns the directory that the metadata assigns to this broker's replica.
+fn assigned_directory(registration: &PartitionRegistration, broker_id: i32) -> Option<Uuid> {
+    registration.directory(broker_id).filter(|&id| id == directory::LOST || !directory::is_reserved(id))
+}
+
+/// Returns whether the controller may elect this broker's replica before it has copied anything.
+fn may_lead(registration: &PartitionRegistration, broker_id: i32) -> bool {
+    [&registration.isr, &registration.elr, &registration.last_known_elr].iter().any(|brokers| brokers.contains(&broker_id))
+}
+
+fn key_of(partition: &Partition) -> PartitionKey {
+    (partition.topic_id(), partition.topic_partition().partition)
+}
+
+impl Publisher for Replicas {
+    fn name(&self) -> &str {
+        "Replicas"
+    }
+
+    fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        let _changing = self.changing.lock();
+        let registration_changed = self.host.set_image(image);
+        if self.loaded.load(Ordering::SeqCst) {
+            if self.host.is_registered() {
+                fencing::report(self.host.broker_id, delta, image);
+            }
+            self.apply_delta(delta, image);
+            if registration_changed {
+                self.take_roles_again(image);
+            }
+        } else if self.host.is_registered() {
+            self.apply_first(image);
+        }
+        *self.image.write() = Arc::clone(image);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,182 @@
+//! Brings partitions in line with an image, and leaves those on a stalled disk for later.
+//!
+//! A partition that is left is like one on a broker that reads the metadata late, which the protocol
+//! must bear anyway. Each change compares the partition with the whole image, so the newest image
+//! makes up for all that it has missed.
+//!
+//! Invariant: two changes of one partition overlap only if the first is stuck in a failed directory.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, MutexGuard, Weak};
+
+use ottla_log::internal::is_any_stalled;
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::config::LogConfig;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
+
+use super::{Replicas, assigned_directory};
+use crate::detour::{self, Work};
+use crate::partition::Partition;
+
+/// What to do with a partition.
+#[derive(Clone, Copy)]
+pub(super) enum Change {
+    /// Removes it unless the image has its topic.
+    Remove,
+    /// Creates, updates or removes it, as its registration says.
+    Apply,
+    /// Has it take its role again, because the broker's registration has changed.
+    Retake,
+    Configure,
+    /// Creates its log if it has none.
+    OpenLog,
+}
+
+/// The partitions whose changes are not done although the image is published.
+#[derive(Default)]
+pub(super) struct Arrears {
+    /// Those that are being caught up.
+    due: BTreeSet<TopicPartition>,
+    /// Those for which threads are still at work, with the number of threads.
+    stuck: BTreeMap<TopicPartition, usize>,
+}
+
+impl Replicas {
+    /// Lets changes run on other threads, so that their caller does not wait for a disk that hangs.
+    #[doc(hidden)]
+    pub fn shared(self) -> Arc<Replicas> {
+        Arc::new_cyclic(|this| Replicas { this: Weak::clone(this), ..self })
+    }
+
+    fn arrears(&self) -> MutexGuard<'_, Arrears> {
+        self.arrears.lock()
+    }
+
+    /// Returns whether a partition may not know yet what the published image says of it.
+    #[doc(hidden)]
+    pub fn is_behind(&self, topic_partition: &TopicPartition) -> bool {
+        let arrears = self.arrears();
+        arrears.due.contains(topic_partition) || self.host.behind().contains(topic_partition)
+    }
+
+    /// Makes up for what was left because of a stalled disk. Called about once a second.
+    #[doc(hidden)]
+    pub fn catch_up(&self) {
+        if self.host.behind().is_empty() {
+            return;
+        }
+        let Some(_changing) = self.changing.try_lock() else { return };
+        let (image, mut due) = (self.image(), self.host.behind().clone());
+        due.retain(|name| !self.must_wait(name, &image));
+        self.arrears().due.clone_from(&due);
+        self.host.behind().retain(|name| !due.contains(name));
+        let all = |change| due.iter().map(move |name| (change, name.clone()));
+        self.change_all(&image, [Change::Remove, Change::Apply, Change::Retake, Change::Configure].into_iter().flat_map(all).collect());
+        self.arrears().due.clear();
+        // A request for another ISR, or its response, may have been left too.
+        due.iter().for_each(|name| self.host.want_isr_change(name));
+    }
+
+    /// Makes the changes in their order. The caller holds `changing`.
+    pub(super) fn change_all(&self, image: &Arc<MetadataImage>, changes: Vec<(Change, TopicPartition)>) {
+        let round = Round { image: Arc::clone(image), configs: Mutex::default() };
+        let changed = match self.this.upgrade() {
+            Some(replicas) => detour::run_all(Changing { replicas, round }, changes),
+            None => changes.iter().map(|(change, name)| self.change(*change, name, &round)).collect(),
+        };
+        // Only now, because a fetcher that has more to do cuts short the request that is under way.
+        self.assign_fetchers(changed.iter().flatten());
+    }
+
+    /// Returns the partition if its fetcher may have to change.
+    fn change(&self, change: Change, name: &TopicPartition, round: &Round) -> Option<Arc<Partition>> {
+        let image = &*round.image;
+        if self.must_wait(name, image) {
+            self.host.put_off(name);
+            return None;
+        }
+        let topic = image.topics.topic(&name.topic);
+        let hosted = || self.partition(&name.topic, name.partition).ok();
+        match change {
+            Change::Remove => {
+                if hosted().is_some_and(|partition| topic.is_none_or(|topic| topic.id != partition.topic_id())) {
+                    self.remove(&name.topic, name.partition, None);
+                }
+                None
+            }
+            Change::Apply => self.apply(topic?, name.partition, topic?.partition(name.partition)?, image),
+            Change::Retake => hosted().inspect(|partition| partition.update(&partition.registration())),
+            Change::Configure => {
+                let partition = hosted()?;
+                partition.set_max_decompressed_message_bytes((self.record_limits)(image, &name.topic));
+                let has_other_log = self.configure_tier(&partition, image);
+                if let Ok(log) = partition.log() {
+                    log.update_config(round.config(self, &partition));
+                    partition.note_config_change();
+                    self.share_syncs(&partition);
+                }
+                has_other_log.then_some(partition)
+            }
+            Change::OpenLog => hosted().filter(|partition| self.open_missing_log(partition, image)),
+        }
+    }
+
+    fn must_wait(&self, name: &TopicPartition, image: &MetadataImage) -> bool {
+        let is_stalled = self.log_dirs.has_stalled_directory();
+        if self.arrears().stuck.contains_key(name) {
+            return is_stalled || !self.log_dirs.healths().iter().any(|(_, health)| health.is_given_up());
+        }
+        if !is_any_stalled() {
+            return false;
+        }
+        let assigned = || image.topics.partition(&name.topic, name.partition).and_then(|it| assigned_directory(it, self.host.broker_id));
+        // One in a directory that has just failed waits until it is offline.
+        self.partition(&name.topic, name.partition).is_ok_and(|partition| partition.is_stalled())
+            || self.log_dirs.would_stall(name, assigned())
+    }
+}
+
+/// What the changes for one image share.
+struct Round {
+    image: Arc<MetadataImage>,
+    /// Made once for each topic, because its lists of throttled replicas can have thousands of entries.
+    configs: Mutex<HashMap<Uuid, Arc<LogConfig>>>,
+}
+
+impl Round {
+    fn config(&self, replicas: &Replicas, partition: &Partition) -> Arc<LogConfig> {
+        let mut configs = self.configs.lock();
+        let new = || (replicas.log_configs)(&self.image, &partition.topic_partition().topic);
+        Arc::clone(configs.entry(partition.topic_id()).or_insert_with(new))
+    }
+}
+
+struct Changing {
+    replicas: Arc<Replicas>,
+    round: Round,
+}
+
+impl Work for Changing {
+    type Item = (Change, TopicPartition);
+    type Output = Option<Arc<Partition>>;
+
+    fn run(&self, (change, name): &Self::Item) -> Self::Output {
+        self.replicas.change(*change, name, &self.round)
+    }
+
+    fn leave(&self, (_, name): &Self::Item) {
+        *self.replicas.arrears().stuck.entry(name.clone()).or_default() += 1;
+        self.replicas.host.put_off(name);
+    }
+
+    fn end_late(&self, (_, name): &Self::Item) {
+        let mut arrears = self.replicas.arrears();
+        if let Some(others) = arrears.stuck.remove(name).map(|threads| threads - 1).filter(|&others| others > 0) {
+            arrears.stuck.insert(name.clone(), others);
+        }
+        // It has applied an image that may be old by now.
+        self.replicas.host.put_off(name);
+    }
+}

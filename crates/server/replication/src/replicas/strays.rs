@@ -1,0 +1,352 @@
+//! The replicas that the cluster has taken from this broker while it was away. They are set aside as
+//! `…-stray`. After healing they would keep the broker from being filled again, so
+//! `balancer.delete.strays` has them deleted.
+//!
+//! Invariant: a stray is deleted only if this process has set it aside, all replicas of its partition are
+//! in sync, and their leader has shown its last batch and each other one that has not expired. It has
+//! done so in one pass, without a pause and without a change of the leader or the ISR.
+//! After a crash the high watermark is too old to say which records were acknowledged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_client::conn::Connection;
+use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
+use ottla_log::storage::fs;
+use ottla_log::storage::inspect::InspectError;
+use ottla_log::storage::log::{EARLIEST_TIMESTAMP, Log};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::batch::LOG_OVERHEAD;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use tracing::{error, info, warn};
+
+use super::Replicas;
+use super::peers::fetched;
+use crate::peer_offsets::{end_of_epoch, list_offset};
+use crate::stray_comparison::{Place, count_same, has_expired, read_piece, segments, skip_expired};
+
+const SUFFIX: &str = "-stray";
+const MAX_NAME_BYTES: usize = 255;
+const PATIENCE: Duration = Duration::from_secs(10);
+/// After so many tries without progress, the log and the status name a stray.
+const NOTEWORTHY_TRIES: u32 = 5;
+/// The log gives each reason once, and so many at most.
+const MOST_REASONS: usize = 10;
+/// How often an interrupted comparison begins again.
+const MOST_RESTARTS: u32 = 5;
+const REFETCH_PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Clone)]
+struct Replaced {
+    name: TopicPartition,
+    topic_id: Uuid,
+    /// The epoch of the last record and the offset after it, if there is one.
+    last: Option<(Option<i32>, i64)>,
+    log_start_offset: i64,
+    progress: Progress,
+    restarts: u32,
+    vain_tries: u32,
+    /// The reasons that the log has given for keeping it.
+    told: BTreeSet<String>,
+}
+
+impl Replaced {
+    fn of(log: &Log) -> Option<Replaced> {
+        let (log_start_offset, end) = (log.log_start_offset(), log.log_end_offset());
+        Some(Replaced {
+            name: log.topic_partition().clone(),
+            topic_id: log.topic_id()?,
+            last: (end > log_start_offset).then(|| (log.epoch_of(end - 1), end)),
+            log_start_offset,
+            progress: Progress::default(),
+            restarts: 0,
+            vain_tries: 0,
+            told: BTreeSet::new(),
+        })
+    }
+}
+
+/// How far the comparison has come.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct Progress {
+    /// The batches before this place have expired.
+    expired: Place,
+    /// The leader has shown the records from its log start to this offset.
+    end: i64,
+    /// Where the comparison reads on.
+    piece: Place,
+}
+
+/// Why a stray is not deleted. The reasons follow "because".
+enum Kept {
+    ForGood(String),
+    ForNow(String),
+    /// The balancer may not act any more, or the stray's log directory is offline.
+    Stopped,
+}
+
+#[derive(Default)]
+pub(super) struct Strays {
+    /// Those that may be deleted, by their paths.
+    replaced: Mutex<BTreeMap<PathBuf, Replaced>>,
+    /// By log directory.
+    listings: Mutex<BTreeMap<PathBuf, Listing>>,
+    /// The number of logs that were set aside since the start.
+    additions: AtomicUsize,
+}
+
+/// All strays of a log directory with their sizes, after this many additions.
+type Listing = (usize, Vec<(PathBuf, u64)>);
+
+impl Strays {
+    fn replaced(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Replaced>> {
+        self.replaced.lock()
+    }
+}
+
+fn is_stray(path: &Path) -> bool {
+    path.to_string_lossy().ends_with(SUFFIX)
+}
+
+async fn in_time<T, E: Display>(asked: impl Future<Output = Result<T, E>>) -> Result<T, Kept> {
+    let answer = timeout(PATIENCE, asked).await.map_err(|_| Kept::ForNow("the leader does not answer".to_owned()))?;
+    answer.map_err(|error| Kept::ForNow(format!("a request to the leader fails ({error})")))
+}
+
+async fn read_stray<T: Send + 'static>(read: impl FnOnce() -> Result<T, InspectError> + Send + 'static) -> Result<T, Kept> {
+    spawn_blocking(read).await.map_err(|_| Kept::Stopped)?.map_err(|error| Kept::ForGood(format!("it cannot be read: {error}")))
+}
+
+fn records_in(response: FetchResponse) -> Result<Bytes, Kept> {
+    let (error, _, records) = fetched(response);
+    let reason = || format!("the leader answers a fetch with {}", error.name());
+    match error {
+        ErrorCode::None => Ok(records),
+        _ if error.is_retriable() || error == ErrorCode::OffsetOutOfRange => Err(Kept::ForNow(reason())),
+        _ => Err(Kept::ForGood(reason())),
+    }
+}
+
+/// Asks again after an empty response, because a read from a bucket can outlast a fetch.
+async fn fetch(leader: &Connection, request: &FetchRequest, rate: &impl Fn() -> Option<u64>) -> Result<Bytes, Kept> {
+    let fetching = async {
+        loop {
+            rate().ok_or(Kept::Stopped)?;
+            let records = records_in(in_time(leader.send(request)).await?)?;
+            if !records.is_empty() {
+                return Ok(records);
+            }
+            sleep(REFETCH_PAUSE).await;
+        }
+    };
+    timeout(PATIENCE, fetching).await.unwrap_or_else(|_| Ok(Bytes::new()))
+}
+
+/// Waits as long as `bytes` take at the rate, which may change meanwhile.
+async fn pace(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
+    while bytes > 0 {
+        let bytes_per_second = rate().ok_or(Kept::Stopped)?;
+        let part = bytes.min(bytes_per_second);
+        sleep(Duration::from_secs_f64(part as f64 / bytes_per_second as f64)).await;
+        bytes -= part;
+    }
+    Ok(())
+}
+
+/// Gives a stray the name of a deleted partition first, so that a start finishes the work after a crash.
+fn delete(path: &Path) -> Result<(), String> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let mut deleted = format!("{}-delete", name.trim_end_matches(SUFFIX));
+    // A long topic's name fills a stray's, and the new suffix is one letter longer.
+    if deleted.len() > MAX_NAME_BYTES {
+        deleted.remove(0);
+    }
+    let deleted = path.with_file_name(deleted);
+    fs::rename(path, &deleted).and_then(|()| fs::remove_dir_all(&deleted)).map_err(|error| error.to_string())
+}
+
+impl Replicas {
+    /// Leaves only the logs that `image` expects on this broker.
+    pub(super) fn set_strays_aside(&self, image: &MetadataImage) {
+        let expected = |found: &TopicPartition| {
+            let topic = image.topics.topic(&found.topic)?;
+            topic.partition(found.partition)?.replicas.contains(&self.host.broker_id).then_some(topic.id)
+        };
+        let unexpected = self.log_dirs.logs().into_iter().filter(|log| expected(log.topic_partition()).is_none());
+        let replaced: Vec<_> = unexpected.filter_map(|log| Some((Replaced::of(&log)?, log))).collect();
+        self.log_dirs.settle(&expected);
+        *self.strays.replaced() = replaced.into_iter().map(|(it, log)| (log.dir(), it)).filter(|(path, _)| is_stray(path)).collect();
+    }
+
+    /// Sets aside the log of a replica that the cluster has taken from this broker while it ran.
+    pub(super) fn set_replaced_aside(&self, log: &Log) {
+        let (name, replaced) = (log.topic_partition(), Replaced::of(log));
+        if let Err(failure) = self.log_dirs.mark_stray(name) {
+            return error!("the log of {name} could not be set aside: {failure}");
+        }
+        let path = log.dir();
+        warn!(
+            "set {name} aside as {}, because it was replaced before it could learn whether an election has lost its records",
+            path.display()
+        );
+        self.strays.replaced().extend(replaced.filter(|_| is_stray(&path)).map(|it| (path, it)));
+        self.strays.additions.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Returns the bytes of the former replicas in a log directory, with `deletes` only of those that stay.
+    /// It lists the directory again only after a log has been set aside.
+    #[doc(hidden)]
+    pub fn stray_bytes(&self, log_dir: &Path, deletes: bool) -> u64 {
+        let size = |stray: &Path| fs::list(stray).into_iter().flatten().filter_map(|file| fs::size(&file).ok()?).sum();
+        let (additions, listings) = (self.strays.additions.load(Ordering::SeqCst), &self.strays.listings);
+        let known = listings.lock().get(log_dir).filter(|it| it.0 == additions).map(|it| it.1.clone());
+        let mut strays = known.unwrap_or_else(|| {
+            fs::list_dirs(log_dir).into_iter().flatten().filter(|path| is_stray(path)).map(|path| (path.clone(), size(&path))).collect()
+        });
+        strays.retain(|(path, _)| fs::exists(path));
+        let stays = |path: &Path| !deletes || self.strays.replaced().get(path).is_none_or(|it| it.vain_tries >= NOTEWORTHY_TRIES);
+        let bytes = strays.iter().filter(|(path, _)| stays(path)).map(|(_, size)| size).sum();
+        listings.lock().insert(log_dir.to_owned(), (additions, strays));
+        bytes
+    }
+
+    /// Deletes the strays whose records the cluster has. `rate` returns how many bytes a second that may
+    /// fetch, or `None` to stop it. The next call goes on with the doubtful ones.
+    #[doc(hidden)]
+    pub async fn delete_replaced_strays(&self, rate: impl Fn() -> Option<u64>) {
+        let all = self.strays.replaced().clone();
+        for (path, mut stray) in all {
+            let is_online = || self.log_dirs.directories().iter().any(|dir| dir.online && path.parent() == Some(&dir.path));
+            let rate = || rate().filter(|_| is_online());
+            let (shown, doomed, before) = (path.display(), path.clone(), stray.progress.end);
+            match self.judge(&path, &mut stray, &rate).await.and_then(|()| rate().ok_or(Kept::Stopped)) {
+                Ok(_) => match spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
+                    Ok(()) => info!("deleted {shown}, because other brokers have replaced this replica (balancer.delete.strays)"),
+                    Err(error) => warn!("{shown} cannot be deleted: {error}"),
+                },
+                Err(Kept::ForGood(reason)) => warn!("{shown} stays, because {reason}"),
+                Err(kept) => {
+                    stray.vain_tries = if stray.progress.end > before { 0 } else { stray.vain_tries };
+                    if let Kept::ForNow(reason) = kept {
+                        stray.vain_tries = stray.vain_tries.saturating_add(1);
+                        if stray.vain_tries >= NOTEWORTHY_TRIES && stray.told.len() < MOST_REASONS && stray.told.insert(reason.clone()) {
+                            warn!("{shown} stays for now, because {reason}");
+                        }
+                    }
+                    self.strays.replaced().insert(path, stray);
+                    continue;
+                }
+            }
+            self.strays.replaced().remove(&path);
+        }
+    }
+
+    /// Returns a stray's partition if all its replicas are in sync.
+    fn whole_partition(&self, stray: &Replaced) -> Result<Arc<PartitionRegistration>, Kept> {
+        let partition = self.image().topics.topic_by_id(stray.topic_id).and_then(|topic| topic.partition(stray.name.partition)).cloned();
+        let partition = partition.ok_or_else(|| Kept::ForGood("the cluster no longer has its topic".to_owned()))?;
+        let is_whole = partition.has_leader() && partition.isr.len() >= partition.replicas.len();
+        if is_whole { Ok(partition) } else { Err(Kept::ForNow("not all replicas of its partition are in sync".to_owned())) }
+    }
+
+    fn check_unchanged(&self, stray: &Replaced, partition_epoch: i32) -> Result<(), Kept> {
+        let holds = self.whole_partition(stray)?.partition_epoch == partition_epoch;
+        if holds { Ok(()) } else { Err(Kept::ForNow("the leader or the replicas of its partition keep changing".to_owned())) }
+    }
+
+    async fn judge(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
+        if stray.progress != Progress::default() {
+            // The cluster may have lost what an earlier try has seen. Going on from there only spares it the
+            // same fetches for as long as something holds the comparison up.
+            self.compare_rest(path, stray, rate).await?;
+            (stray.progress, stray.restarts) = (Progress::default(), stray.restarts + 1);
+            if stray.restarts > MOST_RESTARTS {
+                return Err(Kept::ForGood("its comparison with the leader is interrupted again and again".to_owned()));
+            }
+        }
+        self.compare_rest(path, stray, rate).await
+    }
+
+    async fn compare_rest(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
+        rate().ok_or(Kept::Stopped)?;
+        let for_good = |reason: &str| Kept::ForGood(reason.to_owned());
+        let PartitionRegistration { leader, leader_epoch, partition_epoch, .. } = *self.whole_partition(stray)?;
+        let Some((epoch, end)) = stray.last else { return Ok(()) };
+        let epoch = epoch.ok_or_else(|| for_good("its records have no leader epoch by which to compare them"))?;
+        let connection = in_time(self.fetchers().ok_or(Kept::Stopped)?.spare_connection(leader)).await?;
+        // Most strays that must stay are found here, without a fetch.
+        let found = in_time(end_of_epoch(&connection, &stray.name, (self.host.broker_id, leader_epoch), epoch)).await?;
+        if found.0 != epoch || found.1 < end {
+            return Err(for_good("the leader lacks its last records, which were either never acknowledged or lost in an unclean election"));
+        }
+        let dir = path.to_owned();
+        let segments = Arc::new(read_stray(move || segments(&dir)).await?);
+        let start = self.explained_start(&segments, stray, (&connection, leader_epoch)).await?;
+        if start >= end {
+            return Err(for_good("the leader's log begins after its last record, so the two cannot be compared"));
+        }
+        self.compare(&segments, stray, (&connection, partition_epoch, start), rate).await?;
+        // A comparison can take hours, in which the start and the retention may change. This also shows
+        // that the leader still runs and leads.
+        stray.progress.expired = (0, 0);
+        self.explained_start(&segments, stray, (&connection, leader_epoch)).await?;
+        self.check_unchanged(stray, partition_epoch)
+    }
+
+    /// Returns where the leader's log begins, if all that the stray has before it has expired.
+    async fn explained_start(
+        &self,
+        segments: &Arc<Vec<PathBuf>>,
+        stray: &mut Replaced,
+        (leader, leader_epoch): (&Connection, i32),
+    ) -> Result<i64, Kept> {
+        let (_, start) = in_time(list_offset(leader, &stray.name, self.host.broker_id, leader_epoch, EARLIEST_TIMESTAMP)).await?;
+        let (config, now_ms) = ((self.log_configs)(&self.image(), &stray.name.topic), self.host.clock.now_ms());
+        let (segments, place, starts) = (Arc::clone(segments), stray.progress.expired, (stray.log_start_offset, start));
+        let place = read_stray(move || skip_expired(&segments, place, starts, |header| has_expired(header, &config, now_ms))).await?;
+        let early = || Kept::ForGood(format!("the leader's log begins at offset {start}, after records that are within retention.ms"));
+        stray.progress.expired = place.ok_or_else(early)?;
+        Ok(start)
+    }
+
+    /// Goes on comparing a stray with the leader's log, which begins at `start`.
+    async fn compare(
+        &self,
+        segments: &Arc<Vec<PathBuf>>,
+        stray: &mut Replaced,
+        (leader, partition_epoch, start): (&Connection, i32, i64),
+        rate: &impl Fn() -> Option<u64>,
+    ) -> Result<(), Kept> {
+        loop {
+            let (segments, place) = (Arc::clone(segments), stray.progress.piece.max(stray.progress.expired));
+            let Some((headers, next)) = read_stray(move || read_piece(&segments, place)).await? else { return Ok(()) };
+            let from = stray.progress.end.max(stray.log_start_offset).max(start);
+            let mut own = &headers[headers.partition_point(|header| header.next_offset() <= from)..];
+            while let Some(first) = own.first() {
+                self.check_unchanged(stray, partition_epoch)?;
+                let max_bytes = own.iter().fold(0_i32, |sum, header| sum.saturating_add(header.length).saturating_add(LOG_OVERHEAD as i32));
+                let request = self.debugging_fetch(stray.topic_id, stray.name.partition, first.base_offset.max(start), max_bytes);
+                let records = fetch(leader, &request, rate).await?;
+                let lacks =
+                    |offset| Kept::ForGood(format!("the leader lacks its batch at offset {offset}, or has compacted or damaged it"));
+                let (same, rest) = own.split_at(count_same(own, &records).map_err(lacks)?);
+                let last = same.last().ok_or_else(|| {
+                    Kept::ForNow("the leader sends no records in time; see its bucket, and on Apache Kafka the client quotas".to_owned())
+                })?;
+                (stray.progress.end, own) = (last.next_offset(), rest);
+                pace(records.len() as u64, rate).await?;
+            }
+            stray.progress.piece = next;
+        }
+    }
+}

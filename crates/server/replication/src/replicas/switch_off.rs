@@ -1,0 +1,98 @@
+//! Switches the tiering of a log off (KIP-950). The replica that leads at that moment gives up its remote
+//! records at once. Any other *drains*: it stays tiered, without uploads and local retention, until its
+//! disk has what the others have. So it can be elected meanwhile, and serves the rest from the store.
+//!
+//! Differs: in Kafka each replica starts at its own first segment, and an election deletes the difference.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use ottla_log::internal::tier::TierConfig;
+use ottla_log::storage::log::Log;
+use ottla_wire::common::topic_partition::TopicPartition;
+use tracing::warn;
+
+use super::Replicas;
+use crate::partition::Partition;
+use crate::tier::may_be_switched_off;
+
+pub(super) const DRAINING: TierConfig = TierConfig {
+    local_retention_ms: -1,
+    local_retention_bytes: -1,
+    copy_disable: true,
+    copy_lag_ms: 0,
+    copy_lag_bytes: -1,
+    upload_interval_ms: -1,
+    skips_uploaded: false,
+};
+
+impl Replicas {
+    #[doc(hidden)]
+    pub fn is_draining(&self, name: &TopicPartition) -> bool {
+        self.tiers.state().draining.contains_key(name)
+    }
+
+    /// Gives a log its topic's `config`, or has it drain.
+    pub(super) fn switch_tiering(&self, log: &Log, config: Option<TierConfig>, has_followers: bool, has_led: bool) {
+        let (name, Some(remote)) = (log.topic_partition(), self.tiers.remote.get()) else { return self.set_tier_config(log, config) };
+        let is_off = config.is_none() && has_followers && (log.was_tiered() || may_be_switched_off(&self.host.image(), &name.topic));
+        // A log that is whole now may be about to continue after the store.
+        let may_drain = is_off && (log.is_tiered() || log.relies_on_store());
+        // A log of Apache Kafka has no sign. Then only an earlier start shows it, which a stale checkpoint
+        // can feign.
+        let was_tiered = is_off || (config.is_none() && has_followers && log.relies_on_store());
+        let is_shortened = was_tiered && log.local_log_start_offset() > 0;
+        let has_changed = {
+            let mut state = self.tiers.state();
+            let is_done = state.draining.remove(name);
+            let drains = may_drain && !is_done.unwrap_or(has_led);
+            if drains {
+                state.draining.insert(name.clone(), false);
+            }
+            if drains || is_shortened {
+                state.switched_off.insert(name.clone(), (0, 0));
+            }
+            drains != is_done.is_some()
+        };
+        self.set_tier_config(log, config);
+        if has_changed {
+            remote.wake(name);
+        }
+    }
+
+    /// Calls `backfill` for the partitions whose tiering was switched off, until it succeeds. Called about
+    /// once a second.
+    #[doc(hidden)]
+    pub fn backfill_with(&self, backfill: impl Fn(&Arc<Partition>) -> Result<(), String>) {
+        if !self.loaded.load(Ordering::SeqCst) {
+            return;
+        }
+        let now_ms = self.host.clock.monotonic_ms();
+        let due: Vec<_> = self.tiers.state().switched_off.extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms).collect();
+        for (name, (_, tries)) in due {
+            let Ok(partition) = self.partition(&name.topic, name.partition) else {
+                self.tiers.state().draining.remove(&name);
+                continue;
+            };
+            let (outcome, drains) = (backfill(&partition), self.is_draining(&name));
+            let Err(problem) = outcome else {
+                // A change of the configs meanwhile asks for another look.
+                let mut state = self.tiers.state();
+                if drains && !state.switched_off.contains_key(&name) {
+                    state.draining.entry(name.clone()).and_modify(|is_done| *is_done = true);
+                    drop(state);
+                    self.host.put_off(&name);
+                }
+                continue;
+            };
+            match tries % 4 {
+                3 if drains => warn!("{name}: this replica stays tiered until its disk has the oldest records of the others: {problem}"),
+                3 => warn!("{name}: this replica may lack its leader's oldest records, which are lost if it is elected: {problem}"),
+                _ => {}
+            }
+            // The store's objects wait for a replica that drains, so its pauses stay short.
+            let due_ms = self.host.clock.monotonic_ms() + (1000 << (tries / 4).min(if drains { 4 } else { 10 }));
+            self.tiers.state().switched_off.entry(name).or_insert((due_ms, tries + 1));
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! Gives the logs of tiered topics their configs, or refuses them on a broker without the store. Also
+//! closes segments early for their upload, and fetches leader epochs that were lost.
+//!
+//! Invariant: a refused partition has no log, and its files stay as they are. The controller is told
+//! that its directory is lost, so other replicas lead and Metadata lists this one as offline.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, MutexGuard, OnceLock};
+use std::time::Duration;
+
+use ottla_log::internal::tier::TierConfig;
+use ottla_log::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use ottla_log::storage::log::Log;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::sync::Mutex;
+use tokio::time::timeout;
+use tracing::{error, info, warn};
+
+use super::switch_off::DRAINING;
+use super::{Replicas, key_of};
+use crate::leader_session::PartitionKey;
+use crate::partition::Partition;
+use crate::tier::{RemoteTier, is_tiered};
+
+/// A follower that keeps failing must not make its leader cut the log into tiny segments.
+const ROLL_FOR_FOLLOWERS_AGAIN_MS: u64 = 20_000;
+/// How many of the latest epochs, and of the first, are tried for the record before the first known
+/// epoch. A restore leaves a million between them.
+const EPOCHS_TRIED: i32 = 1000;
+const EPOCHS_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns the configs of a tiered topic in an image.
+pub type TierConfigs = Box<dyn Fn(&MetadataImage, &str) -> TierConfig + Send + Sync>;
+
+#[derive(Default)]
+pub(super) struct Tiers {
+    configs: Option<TierConfigs>,
+    pub(super) remote: OnceLock<Arc<dyn RemoteTier>>,
+    /// Some partitions refuse appends; see [`Replicas::keep_room_for_uploads`].
+    pub(super) spares_disk: AtomicBool,
+    /// The lock is a leaf.
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    refused: BTreeSet<PartitionKey>,
+    refusal_changes: u64,
+    /// When `remote.upload.interval.ms` next closes the active segment.
+    rolls: BTreeMap<TopicPartition, u64>,
+    /// The partitions that are not rolled for a follower again before this time.
+    rolled_for_followers: BTreeMap<TopicPartition, u64>,
+    /// The logs that lack epochs, each with the time of its next try and the number of tries.
+    incomplete: BTreeMap<TopicPartition, (u64, u32)>,
+    /// Likewise the logs that may lack records of another replica, because tiering was switched off.
+    pub(super) switched_off: BTreeMap<TopicPartition, (u64, u32)>,
+    /// The logs that stay tiered although their topic is not, and whether their backfill is done.
+    pub(super) draining: BTreeMap<TopicPartition, bool>,
+}
+
+impl Tiers {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    pub(super) fn is_refused(&self, key: PartitionKey) -> bool {
+        self.state().refused.contains(&key)
+    }
+
+    /// Returns whether that is a change.
+    pub(super) fn set_refused(&self, key: PartitionKey, is_refused: bool) -> bool {
+        let mut state = self.state();
+        let has_changed = if is_refused { state.refused.insert(key) } else { state.refused.remove(&key) };
+        state.refusal_changes += u64::from(has_changed);
+        has_changed
+    }
+}
+
+impl Replicas {
+    #[doc(hidden)]
+    pub fn with_tier_configs(mut self, configs: TierConfigs) -> Replicas {
+        self.tiers.configs = Some(configs);
+        self
+    }
+
+    /// Lets this broker have tiered partitions. Called after [`Replicas::fetch_with`] and before the
+    /// first image is published.
+    #[doc(hidden)]
+    pub fn tier_with(&self, remote: Arc<dyn RemoteTier>) {
+        if let Some(fetchers) = self.fetchers() {
+            fetchers.tier_with(Arc::clone(&remote));
+        }
+        let _ = self.tiers.remote.set(remote);
+    }
+
+    /// Returns the number of tiered partitions that are offline because this broker cannot tier.
+    #[doc(hidden)]
+    pub fn refused_partitions(&self) -> usize {
+        self.tiers.state().refused.len()
+    }
+
+    /// Returns how often a partition was refused or taken back.
+    #[doc(hidden)]
+    pub fn refusal_changes(&self) -> u64 {
+        self.tiers.state().refusal_changes
+    }
+
+    pub(super) fn tier_config(&self, image: &MetadataImage, topic: &str) -> Option<TierConfig> {
+        is_tiered(image, topic).then(|| self.tiers.configs.as_ref().map_or_else(TierConfig::default, |configs| configs(image, topic)))
+    }
+
+    pub(super) fn set_tier_config(&self, log: &Log, config: Option<TierConfig>) {
+        let config = config.or_else(|| self.is_draining(log.topic_partition()).then_some(DRAINING));
+        // A failure has taken the directory offline.
+        let (Ok(()), Some(config)) = (log.set_tier_config(config), config) else { return };
+        if self.tiers.remote.get().is_none() {
+            return log.freeze();
+        }
+        if let Ok(interval_ms) = u64::try_from(config.upload_interval_ms) {
+            let due_ms = self.host.clock.monotonic_ms().saturating_add(interval_ms);
+            self.tiers.state().rolls.entry(log.topic_partition().clone()).and_modify(|known| *known = due_ms.min(*known)).or_insert(due_ms);
+        }
+        if !log.history().is_complete() {
+            self.tiers.state().incomplete.entry(log.topic_partition().clone()).or_default();
+        }
+    }
+
+    /// As [`Replicas::set_tier_config`], for a log that was just created. Unless its partition is as new,
+    /// it may stand in the place of a log that was lost.
+    pub(super) fn tier_new_log(&self, log: &Log, config: Option<TierConfig>, registration: &PartitionRegistration) {
+        if config.is_some() && (registration.partition_epoch, registration.leader_epoch) != (0, 0) {
+            // A failure has taken the directory offline.
+            let _ = log.set_lost_end(true);
+        }
+        self.set_tier_config(log, config);
+    }
+
+    /// Gives `config` to the partition's log if there is one, whether or not that is in use. Returns
+    /// whether this broker must refuse the partition. It `has_led` if it led before the config
+    /// came, and still does.
+    pub(super) fn tier_or_refuse(&self, topic: &TopicImage, name: &TopicPartition, config: Option<TierConfig>, has_led: bool) -> bool {
+        if let Some(log) = self.log_dirs.log(name).filter(|log| log.topic_id().is_none_or(|id| id == topic.id)) {
+            let has_followers = topic.partition(name.partition).is_some_and(|it| it.replicas.len() > 1);
+            self.switch_tiering(&log, config, has_followers, has_led);
+        }
+        if config.is_none() || self.tiers.remote.get().is_some() {
+            return false;
+        }
+        let is_first = self.tiers.state().refused.range((topic.id, 0)..=(topic.id, i32::MAX)).next().is_none();
+        if self.tiers.set_refused((topic.id, name.partition), true) && is_first {
+            error!(
+                "topic '{}' has remote.storage.enable=true and this broker has no remote storage, so its replicas here are offline; start \
+                 the broker with remote.log.storage.system.enable=true and the cluster's store, or reassign them",
+                topic.name
+            );
+        }
+        true
+    }
+
+    /// Applies a change of configs to a partition's tiering. Returns whether it has got or lost its log.
+    pub(super) fn configure_tier(&self, partition: &Partition, image: &MetadataImage) -> bool {
+        // A topic that is gone has no configs, which does not switch its tiering off.
+        let Some(topic) = image.topics.topic_by_id(partition.topic_id()) else { return false };
+        let (name, config) = (partition.topic_partition(), self.tier_config(image, &topic.name));
+        let has_led =
+            partition.is_leader() && topic.partition(name.partition).is_some_and(|it| it.leader_epoch == partition.leader_epoch());
+        if partition.with_same_log(|| self.tier_or_refuse(topic, name, config, has_led)) {
+            partition.set_offline();
+            return true;
+        }
+        if config.is_none() && partition.awaits_store() {
+            partition.update(&partition.registration());
+        }
+        let was_refused = self.tiers.set_refused(key_of(partition), false);
+        if was_refused {
+            match self.open_log(name, topic, &partition.registration(), image) {
+                Some(log) => partition.set_online(log),
+                None => self.host.note_missing_log(),
+            }
+        }
+        was_refused
+    }
+
+    /// Passes on which logs have asked for a look.
+    #[doc(hidden)]
+    pub fn wake_tier(&self, partitions: &BTreeSet<TopicPartition>) {
+        let Some(remote) = self.tiers.remote.get() else { return };
+        for log in partitions.iter().filter_map(|name| self.log_dirs.log(name)).filter(|log| log.is_tiered()) {
+            remote.wake(log.topic_partition());
+            // A move or a rebuild may have brought too few epochs. Looking now could wait for a disk.
+            self.tiers.state().incomplete.entry(log.topic_partition().clone()).or_default();
+        }
+    }
+
+    /// Closes the active segments whose `remote.upload.interval.ms` has passed, and those that a new
+    /// follower would otherwise have to copy. Called about once a second.
+    #[doc(hidden)]
+    pub fn roll_for_uploads(&self) {
+        let now_ms = self.host.clock.monotonic_ms();
+        let due: Vec<_> = self.tiers.state().rolls.extract_if(.., |_, due_ms| *due_ms <= now_ms).collect();
+        for (name, _) in due {
+            let config = self.log_dirs.log(&name).and_then(|log| log.tier_config());
+            let Some(interval_ms) = config.and_then(|config| u64::try_from(config.upload_interval_ms).ok()) else { continue };
+            let is_done = self.partition(&name.topic, name.partition).is_ok_and(|partition| partition.roll_for_upload());
+            self.tiers.state().rolls.entry(name).or_insert(if is_done { now_ms.saturating_add(interval_ms) } else { now_ms });
+        }
+        self.tiers.state().rolled_for_followers.retain(|_, until_ms| *until_ms > now_ms);
+        for name in self.host.take_wanted_uploads() {
+            let Ok(partition) = self.partition(&name.topic, name.partition) else { continue };
+            let skips = self.log_dirs.log(&name).and_then(|log| log.tier_config()).is_some_and(|config| config.skips_uploaded);
+            let is_wanted = skips && !self.tiers.state().rolled_for_followers.contains_key(&name);
+            if is_wanted && partition.roll_for_upload() {
+                self.tiers.state().rolled_for_followers.insert(name, now_ms + ROLL_FOR_FOLLOWERS_AGAIN_MS);
+            }
+        }
+    }
+
+    /// Fetches the epochs of remote records for the logs that have lost them. Called about once a second.
+    #[doc(hidden)]
+    pub async fn complete_histories(&self) {
+        let (Some(remote), now_ms) = (self.tiers.remote.get(), self.host.clock.monotonic_ms()) else { return };
+        let due: Vec<_> = self.tiers.state().incomplete.extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms).collect();
+        for (name, (_, tries)) in due {
+            let Ok(partition) = self.partition(&name.topic, name.partition) else { continue };
+            let completed = timeout(EPOCHS_TIMEOUT, complete_history(&**remote, &partition)).await;
+            if let Err(problem) = completed.unwrap_or_else(|_| Err("the store does not answer".to_owned())) {
+                if tries == 2 {
+                    warn!("{name} lacks the leader epochs of its oldest remote records, so this replica cannot serve them yet: {problem}");
+                }
+                self.tiers.state().incomplete.insert(name, (now_ms + (1000 << (tries / 4).min(10)), tries + 1));
+            }
+        }
+    }
+}
+
+async fn complete_history(remote: &dyn RemoteTier, partition: &Partition) -> Result<(), String> {
+    partition.check_disk().map_err(|_| "its disk does not answer")?;
+    let Ok(log) = partition.log() else { return Ok(()) };
+    let mut tried = None;
+    loop {
+        let history = log.history();
+        if history.is_complete() {
+            return Ok(());
+        }
+        let first = history.epochs.first().copied().filter(|first| tried.replace(*first) != Some(*first));
+        let (epoch, offset) = first.ok_or("the log has no epoch from which to go back")?;
+        let (log, earlier) = (Arc::clone(&log), epochs_before(remote, partition, epoch, offset).await?);
+        let completed = tokio::task::spawn_blocking(move || log.complete_epochs(&earlier)).await;
+        completed.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?;
+        info!("{}: took the leader epochs before offset {offset} from the remote store", partition.topic_partition());
+        remote.wake(partition.topic_partition());
+    }
+}
+
+/// Returns a history that begins before the record at `offset` of `epoch`. The segment with that record
+/// proves it. Otherwise the latest epoch that has uploaded the record before has replaced all others.
+async fn epochs_before(remote: &dyn RemoteTier, partition: &Partition, epoch: i32, offset: i64) -> Result<Vec<(i32, i64)>, String> {
+    let recent = (epoch - EPOCHS_TRIED).max(0);
+    let mut places = vec![(epoch, offset)];
+    places.extend((0..recent.min(EPOCHS_TRIED)).chain(recent..=epoch).rev().map(|epoch| (epoch, offset - 1)));
+    for (epoch, at) in places {
+        let Some(end) = remote.segment_end(partition, epoch, at).await? else { continue };
+        let epochs = end.epochs()?;
+        if epochs.first().is_some_and(|&(_, start)| start < offset) {
+            return Ok(epochs);
+        }
+    }
+    Err(format!("no remote segment with offset {} is listed", offset - 1))
+}

@@ -1,0 +1,84 @@
+//! Compares a stray with the log of its partition's leader, batch by batch.
+//!
+//! Leader epochs do not prove that the leader has a record. Its log may have a hole, and a replica that was
+//! copied from a compacted log dates each epoch too late, which hides an unclean election.
+
+use std::path::{Path, PathBuf};
+
+use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::fs;
+use ottla_log::storage::inspect::{InspectError, LogFile};
+use ottla_wire::protocol::batch::{BatchHeader, Batches};
+
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// A place in a stray: the index of a segment, and a position in it.
+pub(super) type Place = (usize, u64);
+
+/// Returns the paths of a stray's segments, in their order. It blocks.
+pub(super) fn segments(stray: &Path) -> Result<Vec<PathBuf>, InspectError> {
+    Ok(fs::list(stray)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "log")).collect())
+}
+
+/// Returns the headers of the batches with records in the piece at `place`, and the place after them, or
+/// `None` at the stray's end. It blocks.
+pub(super) fn read_piece(segments: &[PathBuf], (index, from): Place) -> Result<Option<(Vec<BatchHeader>, Place)>, InspectError> {
+    let Some(segment) = segments.get(index) else { return Ok(None) };
+    let file = LogFile::open(segment)?;
+    let (mut batches, mut headers) = (file.batches(from, u64::MAX), Vec::new());
+    while batches.position() < from + PIECE_BYTES {
+        match batches.next_batch() {
+            // Compaction leaves empty batches, which differ between replicas.
+            Ok(Some(batch)) => headers.extend(Some(batch.header).filter(|header| header.record_count > 0)),
+            _ if batches.is_at_padding()? => return Ok(Some((headers, (index + 1, 0)))),
+            Ok(None) => return Err(InspectError::Corrupt(format!("{} ends within a batch", segment.display()))),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Some((headers, (index, batches.position()))))
+}
+
+/// Takes the leader's records from the first of `own` on. Returns how many of `own` they contain,
+/// or the offset of the first batch that they lack or have damaged. A leader does not verify what
+/// it has just written.
+pub(super) fn count_same(own: &[BatchHeader], records: &[u8]) -> Result<usize, i64> {
+    let identity = |header: &BatchHeader| (header.base_offset, header.partition_leader_epoch, header.crc);
+    let mut same = 0;
+    for batch in Batches::new(records).map_while(Result::ok) {
+        let Some(wanted) = own.get(same) else { break };
+        if identity(batch.header()) == identity(wanted) && batch.verify_crc().is_ok() {
+            same += 1;
+        } else if batch.header().next_offset() > wanted.base_offset {
+            return Err(wanted.base_offset);
+        }
+    }
+    Ok(same)
+}
+
+/// Looks from `place` on at the batches that have left the log by `start`, but not by `own_start`. Returns
+/// where to look again for a later start, or `None` if one of them has not expired. It blocks.
+pub(super) fn skip_expired(
+    segments: &[PathBuf],
+    mut place: Place,
+    (own_start, start): (i64, i64),
+    has_expired: impl Fn(&BatchHeader) -> bool,
+) -> Result<Option<Place>, InspectError> {
+    while let Some((headers, next)) = read_piece(segments, place)? {
+        let gone = &headers[..headers.partition_point(|header| header.next_offset() <= start)];
+        if !gone.iter().all(|header| header.next_offset() <= own_start || has_expired(header)) {
+            return Ok(None);
+        }
+        if gone.len() < headers.len() {
+            break;
+        }
+        place = next;
+    }
+    Ok(Some(place))
+}
+
+/// Returns whether the topic's retention time explains that the leader's log begins after a batch.
+pub(super) fn has_expired(header: &BatchHeader, config: &LogConfig, now_ms: i64) -> bool {
+    config.cleanup_policy.delete
+        && config.retention_ms >= 0
+        && (0..now_ms.saturating_sub(config.retention_ms)).contains(&header.max_timestamp)
+}

@@ -1,0 +1,134 @@
+//! Limits how fast replicas that are not in sync are copied, so that a reassignment leaves room for
+//! clients (KIP-73). Source: `ReplicationQuotaManager`.
+//!
+//! Invariant: neither side throttles a follower for which the high watermark waits. Differs:
+//! Kafka's leader throttles a follower that is about to join the ISR, and its follower throttles
+//! itself at each new leader epoch, even in the ISR. Both stall writes with `acks=all`.
+//!
+//! The exception is a follower outside the ISR that has just restarted. It has forgotten that it was
+//! caught up, and throttles itself while the leader still waits for it.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::sync::Mutex;
+
+/// Usage is remembered for this many seconds, as with Kafka's default of
+/// `replication.quota.window.num`.
+const MEMORY_S: u64 = 11;
+const NO_LIMIT: u64 = i64::MAX as u64;
+
+/// The side of a copy, which has its own limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Side {
+    Leader,
+    Follower,
+}
+
+impl Side {
+    fn rate_config(self) -> &'static str {
+        match self {
+            Side::Leader => "leader.replication.throttled.rate",
+            Side::Follower => "follower.replication.throttled.rate",
+        }
+    }
+
+    fn replicas_config(self) -> &'static str {
+        match self {
+            Side::Leader => "leader.replication.throttled.replicas",
+            Side::Follower => "follower.replication.throttled.replicas",
+        }
+    }
+}
+
+/// The limit of one side, and what it has used.
+#[derive(Debug)]
+pub struct Throttle {
+    side: Side,
+    bytes_per_second: AtomicU64,
+    /// The bytes of each second that is remembered, oldest first.
+    used: Mutex<VecDeque<(u64, u64)>>,
+}
+
+impl Throttle {
+    pub fn new(side: Side) -> Throttle {
+        Throttle { side, bytes_per_second: AtomicU64::new(NO_LIMIT), used: Mutex::default() }
+    }
+
+    /// Takes the limit from the configs of the broker.
+    pub fn update(&self, image: &MetadataImage, broker_id: i32) {
+        let set_on = |resource: &ConfigResource| image.configs.value(resource, self.side.rate_config());
+        let text = set_on(&ConfigResource::broker(broker_id)).or_else(|| set_on(&ConfigResource::broker_default()));
+        let limit = text.and_then(|text| text.trim().parse().ok()).unwrap_or(NO_LIMIT);
+        self.bytes_per_second.store(limit, Ordering::Relaxed);
+    }
+
+    /// Returns whether there is a limit that the broker's replica of this partition obeys.
+    pub fn applies_to(&self, image: &MetadataImage, broker_id: i32, partition: &TopicPartition) -> bool {
+        if self.bytes_per_second.load(Ordering::Relaxed) == NO_LIMIT {
+            return false;
+        }
+        let replicas = image.configs.value(&ConfigResource::topic(&partition.topic), self.side.replicas_config());
+        replicas.is_some_and(|replicas| lists(replicas, partition.partition, broker_id))
+    }
+
+    pub fn record(&self, bytes: usize, now_ms: u64) {
+        let (second, bytes) = (now_ms / 1000, bytes as u64);
+        let mut used = self.used.lock();
+        match used.back_mut() {
+            Some((latest, sum)) if *latest == second => *sum += bytes,
+            _ => used.push_back((second, bytes)),
+        }
+        while used.front().is_some_and(|&(oldest, _)| oldest + MEMORY_S <= second) {
+            used.pop_front();
+        }
+    }
+
+    /// Returns whether more was copied per second than the limit.
+    pub fn is_exceeded(&self, now_ms: u64) -> bool {
+        let limit = self.bytes_per_second.load(Ordering::Relaxed);
+        if limit == NO_LIMIT {
+            return false;
+        }
+        let used = self.used.lock();
+        let recent = used.iter().filter(|&&(second, _)| second + MEMORY_S > now_ms / 1000);
+        let (oldest, sum) = recent.fold((u64::MAX, 0), |(oldest, sum), &(second, bytes)| (oldest.min(second), sum + bytes));
+        let elapsed_ms = now_ms.saturating_sub(oldest.saturating_mul(1000)).max(1000);
+        u128::from(sum) * 1000 > u128::from(limit) * u128::from(elapsed_ms)
+    }
+}
+
+/// Returns whether a list such as `0:1,0:2` or `*` contains the replica.
+fn lists(replicas: &str, partition: i32, broker_id: i32) -> bool {
+    let is_it = |replica: &str| {
+        let ids = replica.split_once(':').map(|(partition, broker)| (partition.trim().parse(), broker.trim().parse()));
+        ids == Some((Ok(partition), Ok(broker_id)))
+    };
+    replicas.trim() == "*" || replicas.split(',').any(is_it)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_above_the_limit_is_held_back() {
+        let throttle = Throttle::new(Side::Leader);
+        throttle.record(1_000_000, 5_000);
+        assert!(!throttle.is_exceeded(5_000), "there is no limit yet");
+        throttle.bytes_per_second.store(100_000, Ordering::Relaxed);
+        assert!(throttle.is_exceeded(5_500));
+        assert!(throttle.is_exceeded(14_000));
+        assert!(!throttle.is_exceeded(15_000));
+        throttle.record(1, 100_000);
+        assert!(!throttle.is_exceeded(100_000));
+    }
+
+    #[test]
+    fn replicas_are_listed_by_partition_and_broker() {
+        assert!(lists("0:1, 3:2", 3, 2) && lists("*", 5, 5));
+        assert!(!lists("0:1,3:2", 3, 1) && !lists("", 0, 0) && !lists("3", 3, 3));
+    }
+}

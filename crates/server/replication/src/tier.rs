@@ -1,0 +1,42 @@
+//! What replication needs of tiered storage, which the broker provides.
+
+use std::pin::Pin;
+
+use ottla_log::internal::tier::RemoteEnd;
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_wire::common::topic_name;
+use ottla_wire::common::topic_partition::TopicPartition;
+
+use super::partition::Partition;
+
+pub type SegmentEnd<'a> = Pin<Box<dyn Future<Output = Result<Option<RemoteEnd>, String>> + Send + 'a>>;
+pub type Confirmation<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>;
+
+/// The remote segments of this broker's partitions.
+pub trait RemoteTier: Send + Sync {
+    /// Downloads the state after the finished segment that holds `offset` in `epoch`, whatever this
+    /// replica's history is. Waits until the list of segments is loaded.
+    fn segment_end<'a>(&'a self, partition: &'a Partition, epoch: i32, offset: i64) -> SegmentEnd<'a>;
+
+    /// Checks that this cluster's store has the records from `offset` up to `end`, in that history.
+    fn confirm<'a>(&'a self, partition: &'a Partition, offset: i64, end: &'a RemoteEnd) -> Confirmation<'a>;
+
+    /// Notes that a tiered log has rolled, was cut, rebuilt or moved, has a new start, or has segments
+    /// that wait for their confirmation. It must not block.
+    fn wake(&self, topic_partition: &TopicPartition);
+}
+
+/// Returns whether a topic is tiered. Source: `UnifiedLog.isRemoteLogEnabled`.
+///
+/// Differs: Kafka also asks the cleanup policy, so a new default of `compact` drops the remote records.
+pub fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
+    let enable = image.configs.value(&ConfigResource::topic(topic), "remote.storage.enable");
+    enable.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+        && !topic_name::is_internal(topic)
+        && !ottla_tiered_storage::records::is_own_topic(topic)
+}
+
+/// Switching tiering off needs this config, so it still shows after a restart.
+pub fn may_be_switched_off(image: &MetadataImage, topic: &str) -> bool {
+    image.configs.value(&ConfigResource::topic(topic), "remote.log.delete.on.disable").is_some()
+}

@@ -1,0 +1,142 @@
+//! Has a follower continue after the records that its leader has uploaded, without copying them
+//! (KIP-405, KIP-1023). Source: `TierStateMachine`.
+//!
+//! Differs: Kafka's fetcher waits for the store, and all its other partitions with it. Here a rebuild
+//! has its own task. And Kafka takes the segment unchecked, although after an unclean election it can
+//! end with records that the leader does not have.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::conn::Connection;
+use ottla_log::internal::tier::RemoteEnd;
+use ottla_log::storage::log::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP};
+use tokio::sync::Semaphore;
+
+use super::partition::Partition;
+use super::peer_offsets::{end_of_epoch, list_offset};
+use super::tier::RemoteTier;
+
+const REBUILDS_AT_ONCE: usize = 32;
+/// A follower that could copy from its leader waits for the store for this part of
+/// `replica.lag.time.max.ms`, so that it stays in the ISR.
+const SKIP_PARTS: u64 = 6;
+const LIST_PAUSE: Duration = Duration::from_millis(50);
+const REBUILD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why a follower turns to the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The leader's disk no longer has the fetch offset.
+    Moved,
+    /// The follower is far behind, and skips the uploads if they reach this offset.
+    Behind(i64),
+}
+
+/// Whether the log was rebuilt, or why that has failed.
+pub(crate) type Outcome = Result<bool, String>;
+
+/// What the rebuilds of a broker share.
+pub(super) struct Rebuilder {
+    remote: Arc<dyn RemoteTier>,
+    turns: Semaphore,
+    skip_timeout: Duration,
+}
+
+impl Rebuilder {
+    pub(super) fn new(remote: Arc<dyn RemoteTier>, max_lag_ms: u64) -> Rebuilder {
+        let skip_timeout = Duration::from_millis(max_lag_ms / SKIP_PARTS).min(REBUILD_TIMEOUT);
+        Rebuilder { remote, turns: Semaphore::new(REBUILDS_AT_ONCE), skip_timeout }
+    }
+
+    pub(super) async fn rebuild(&self, leader: Leader, cause: Cause) -> Outcome {
+        let limit = if cause == Cause::Moved { REBUILD_TIMEOUT } else { self.skip_timeout };
+        let found = tokio::time::timeout(limit, async { (self.turns.acquire().await, self.find_end(&leader, cause).await) });
+        let (_turn, end) = found.await.map_err(|_| format!("the store or its list of segments has not answered within {limit:?}"))?;
+        let Some(end) = end? else { return Ok(false) };
+        let (_, start) = leader.offset(EARLIEST_TIMESTAMP).await?;
+        let continued = tokio::task::spawn_blocking(move || leader.partition.continue_after(leader.epoch, start, &end)).await;
+        continued.map_err(|panic| panic.to_string())?.map(|_| true).map_err(|error| error.to_string())
+    }
+
+    async fn find_end(&self, leader: &Leader, cause: Cause) -> Result<Option<RemoteEnd>, String> {
+        let last_uploaded = leader.offset(LATEST_TIERED_TIMESTAMP).await;
+        if let Cause::Behind(worthwhile) = cause {
+            let (epoch, offset) = last_uploaded?;
+            if offset < worthwhile {
+                return Ok(None);
+            }
+            // The leader's list is a moment ahead of this broker's.
+            loop {
+                if let Some(end) = self.end_at(leader, epoch, offset).await? {
+                    return Ok(Some(end));
+                }
+                tokio::time::sleep(LIST_PAUSE).await;
+            }
+        }
+        let (mut epoch, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
+        if epoch > 0 {
+            let (previous, its_end) = leader.end_of(epoch - 1).await?;
+            epoch = if its_end >= local_start { previous } else { epoch };
+        }
+        let mut places = vec![(epoch, local_start - 1)];
+        // A leader before Kafka 3.9 does not say what it has uploaded.
+        places.extend(last_uploaded.ok().filter(|&(_, offset)| offset >= local_start));
+        if leader.partition.log().is_ok_and(|log| log.tier_config().is_some_and(|config| config.skips_uploaded)) {
+            places.reverse();
+        }
+        let mut problem = String::new();
+        for (epoch, offset) in places {
+            match self.end_at(leader, epoch, offset).await {
+                Ok(Some(end)) => return Ok(Some(end)),
+                Ok(None) => problem = format!("no remote segment with offset {offset} of leader epoch {epoch} is listed"),
+                Err(found) => problem = found,
+            }
+        }
+        Err(problem)
+    }
+
+    /// Records that are still on a disk may be skipped only if the store has them. After a
+    /// reassignment, this replica's disk is the only one.
+    async fn confirm_skipped(&self, leader: &Leader, last_offset: i64, end: &RemoteEnd) -> Result<(), String> {
+        let (_, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
+        if last_offset < local_start {
+            return Ok(());
+        }
+        let (_, start) = leader.offset(EARLIEST_TIMESTAMP).await?;
+        let own = leader.partition.log().ok().filter(|log| log.size_bytes() > 0).map(|log| log.local_log_start_offset());
+        self.remote.confirm(&leader.partition, own.map_or(local_start, |own| own.min(local_start)).max(start), end).await
+    }
+
+    /// Returns the end of the segment with this record, if one is listed. All of it must be in the
+    /// leader's history.
+    async fn end_at(&self, leader: &Leader, epoch: i32, offset: i64) -> Result<Option<RemoteEnd>, String> {
+        let Some(end) = self.remote.segment_end(&leader.partition, epoch, offset).await? else { return Ok(None) };
+        let last_epoch = end.epochs()?.last().map_or(-1, |&(epoch, _)| epoch);
+        self.confirm_skipped(leader, offset, &end).await?;
+        match leader.end_of(last_epoch).await? {
+            (found, its_end) if found == last_epoch && its_end >= end.next_offset => Ok(Some(end)),
+            _ => Err(format!("the remote segment with offset {offset} ends with records that the leader lacks; waiting for the next one")),
+        }
+    }
+}
+
+/// The leader of a partition in one epoch, as the follower `replica_id` asks it.
+pub(super) struct Leader {
+    pub(super) connection: Connection,
+    pub(super) partition: Arc<Partition>,
+    pub(super) epoch: i32,
+    pub(super) replica_id: i32,
+}
+
+impl Leader {
+    /// Returns the epoch and the offset that a special timestamp stands for.
+    async fn offset(&self, timestamp: i64) -> Result<(i32, i64), String> {
+        let found = list_offset(&self.connection, self.partition.topic_partition(), self.replica_id, self.epoch, timestamp).await;
+        found.map_err(|problem| format!("the leader {problem}"))
+    }
+
+    async fn end_of(&self, leader_epoch: i32) -> Result<(i32, i64), String> {
+        end_of_epoch(&self.connection, self.partition.topic_partition(), (self.replica_id, self.epoch), leader_epoch).await
+    }
+}

@@ -1,0 +1,263 @@
+//! Lets requests wait for a change of a partition: long polls of Fetch, and Produce with `acks=all`
+//! for the high watermark.
+//!
+//! A request that must wait registers one [`Waiter`] in the [`WaiterSet`] of every partition that
+//! it needs. It checks its condition again if something has changed between its first check and the
+//! registration ([`WaiterSet::wake_ups`]), and then sleeps. A change of a partition wakes all
+//! waiters registered there. Each of them checks its own condition again, so a wake-up promises
+//! nothing. Kafka does the same with purgatories keyed by partition (`DelayedOperation`).
+//!
+//! A fetch session leaves a watch in the set instead, which outlasts its requests; see `news`.
+//!
+//! Invariant: a wake-up between registration and sleep is not lost ([`Notify::notify_one`] stores a
+//! permit).
+//! Invariant: dropping a [`Registration`] removes its waiter completely.
+
+#[doc(hidden)]
+pub mod news;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, MutexGuard};
+
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::Notify;
+
+use news::Watch;
+
+/// One waiting request, shared by all partitions that it waits for.
+#[derive(Debug, Default)]
+pub struct Waiter {
+    notify: Notify,
+    turn: Mutex<Turn>,
+}
+
+#[derive(Debug, Default)]
+enum Turn {
+    #[default]
+    Awake,
+    Asleep,
+    /// It is being woken, and then wakes these.
+    First(Vec<Arc<Waiter>>),
+    /// Another waiter will wake it.
+    Later,
+}
+
+/// Ends a sleep, also one that is given up.
+struct Sleep<'a>(&'a Waiter);
+
+impl Drop for Sleep<'_> {
+    fn drop(&mut self) {
+        let turn = std::mem::take(&mut *self.0.turn());
+        if let Turn::First(later) = turn {
+            later.iter().for_each(|waiter| waiter.wake());
+        }
+    }
+}
+
+impl Waiter {
+    pub fn new() -> Arc<Waiter> {
+        Arc::default()
+    }
+
+    /// Ends the current or the next [`Waiter::woken`].
+    pub fn wake(&self) {
+        self.notify.notify_one();
+    }
+
+    /// Returns once one of the waiter's partitions has changed since the last return.
+    pub async fn woken(&self) {
+        *self.turn() = Turn::Asleep;
+        let _sleep = Sleep(self);
+        self.notify.notified().await;
+    }
+
+    fn turn(&self) -> MutexGuard<'_, Turn> {
+        self.turn.lock()
+    }
+
+    /// Wakes the waiter if `first` is `None` and takes its place, or else has `first` wake it.
+    fn wake_after(self: &Arc<Self>, first: &mut Option<Arc<Waiter>>) {
+        match &mut *self.turn() {
+            // It has yet to look at its partitions.
+            Turn::First(_) | Turn::Later => return,
+            Turn::Awake => return self.wake(),
+            turn if first.is_some() => *turn = Turn::Later,
+            turn => *turn = Turn::First(Vec::new()),
+        }
+        if let Some(first) = first
+            && let Turn::First(later) = &mut *first.turn()
+        {
+            return later.push(Arc::clone(self));
+        }
+        first.get_or_insert_with(|| Arc::clone(self));
+        self.wake();
+    }
+}
+
+/// The waiters of one partition. There may be a thousand consumers, each of which registers and
+/// leaves twice a second, so neither operation may search the set.
+#[derive(Debug, Default)]
+pub struct WaiterSet {
+    waiters: Mutex<Waiters>,
+    wake_ups: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Waiters {
+    registered: BTreeMap<u64, Arc<Waiter>>,
+    next_id: u64,
+    /// The next wake-up fires and removes them. Some may have ended.
+    watches: Vec<Arc<Watch>>,
+}
+
+impl WaiterSet {
+    /// Adds `waiter` until the registration is dropped.
+    pub fn register(self: &Arc<Self>, waiter: &Arc<Waiter>) -> Registration {
+        let mut waiters = self.lock();
+        let id = waiters.next_id;
+        waiters.next_id += 1;
+        waiters.registered.insert(id, Arc::clone(waiter));
+        Registration { set: Arc::clone(self), id }
+    }
+
+    /// Fires `watch` at the first wake-up after the moment when [`WaiterSet::wake_ups`] returned
+    /// `seen`, which may be now.
+    #[doc(hidden)]
+    pub fn watch(&self, watch: Arc<Watch>, seen: u64) {
+        let mut waiters = self.lock();
+        if self.wake_ups() != seen {
+            return watch.fire().iter().for_each(|waiter| waiter.wake());
+        }
+        if waiters.registered.is_empty() {
+            // An emptied map keeps its last node.
+            waiters.registered = BTreeMap::new();
+        }
+        let watches = &mut waiters.watches;
+        if watches.len() == watches.capacity() {
+            watches.retain(|watch| watch.is_open());
+            // Room for as many again makes these searches rare.
+            watches.reserve_exact(watches.len().max(1));
+        }
+        watches.push(watch);
+    }
+
+    /// Returns the number of wake-ups so far. If it has not changed since the caller checked its
+    /// condition, no wake-up was missed.
+    pub fn wake_ups(&self) -> u64 {
+        self.wake_ups.load(Ordering::Acquire)
+    }
+
+    /// Wakes all waiters that are registered now.
+    pub fn wake_all(&self) {
+        self.wake_each(|waiter| waiter.wake());
+    }
+
+    /// Wakes one waiter, which wakes the others when it runs. This is for the few followers of a partition.
+    ///
+    /// Tokio runs one woken task next on the same thread, but wakes another thread for a second. That costs
+    /// more than a response, and would send it before the rest of a produce request is appended.
+    pub(crate) fn wake_in_turn(&self) {
+        let mut first = None;
+        self.wake_each(|waiter| waiter.wake_after(&mut first));
+    }
+
+    fn wake_each(&self, mut wake: impl FnMut(&Arc<Waiter>)) {
+        self.wake_ups.fetch_add(1, Ordering::AcqRel);
+        let mut waiters = self.lock();
+        waiters.registered.values().for_each(&mut wake);
+        while let Some(watch) = waiters.watches.pop() {
+            watch.fire().iter().for_each(&mut wake);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Waiters> {
+        self.waiters.lock()
+    }
+}
+
+/// Keeps a waiter in a set until it is dropped.
+#[derive(Debug)]
+pub struct Registration {
+    set: Arc<WaiterSet>,
+    id: u64,
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.set.lock().registered.remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::news::News;
+    use super::*;
+
+    #[tokio::test]
+    async fn a_wake_up_before_the_sleep_is_not_lost() {
+        let (set, waiter) = (Arc::new(WaiterSet::default()), Waiter::new());
+        let _registration = set.register(&waiter);
+        set.wake_all();
+        waiter.woken().await;
+    }
+
+    #[test]
+    fn waiters_that_wake_in_turn_all_wake_even_if_the_first_gives_up() {
+        for gives_up in [false, true] {
+            let (set, waiters) = (Arc::new(WaiterSet::default()), [(); 3].map(|()| Waiter::new()));
+            let _registrations = waiters.each_ref().map(|waiter| set.register(waiter));
+            let context = &mut std::task::Context::from_waker(std::task::Waker::noop());
+            let [mut first, mut second] = [0, 1].map(|at| Box::pin(waiters[at].woken()));
+            assert!(first.as_mut().poll(context).is_pending() && second.as_mut().poll(context).is_pending());
+            (0..2).for_each(|_| set.wake_in_turn());
+            assert!(second.as_mut().poll(context).is_pending(), "it waits for its turn");
+            assert!(gives_up || first.as_mut().poll(context).is_ready());
+            drop(first);
+            assert!(second.as_mut().poll(context).is_ready());
+            assert!(Box::pin(waiters[2].woken()).as_mut().poll(context).is_ready(), "it did not sleep yet");
+        }
+    }
+
+    #[test]
+    fn a_watch_fires_once_even_for_a_change_before_it_was_added() {
+        let (set, news) = (WaiterSet::default(), Arc::new(News::default()));
+        let (early, late, seen) = (news.watch(1), news.watch(2), set.wake_ups());
+        set.watch(early.watch(), seen);
+        assert!(news.take().is_empty());
+        set.wake_all();
+        set.watch(late.watch(), seen);
+        set.wake_all();
+        assert_eq!(news.take(), [1, 2]);
+    }
+
+    #[tokio::test]
+    async fn news_before_the_sleep_is_not_lost() {
+        let (set, news, waiter) = (WaiterSet::default(), Arc::new(News::default()), Waiter::new());
+        let guard = news.watch(0);
+        set.watch(guard.watch(), set.wake_ups());
+        set.wake_all();
+        news.send_to(&waiter);
+        waiter.woken().await;
+    }
+
+    #[test]
+    fn ended_watches_do_not_pile_up_in_an_idle_partition() {
+        let (set, news) = (WaiterSet::default(), Arc::new(News::default()));
+        (0..100).for_each(|place| set.watch(news.watch(place).watch(), 0));
+        assert_eq!(set.lock().watches.len(), 1);
+    }
+
+    #[test]
+    fn a_dropped_registration_leaves_nothing_behind() {
+        let set = Arc::new(WaiterSet::default());
+        let (a, b) = (Waiter::new(), Waiter::new());
+        let first = set.register(&a);
+        let second = set.register(&b);
+        drop(first);
+        assert!(set.lock().registered.values().all(|left| Arc::ptr_eq(left, &b)));
+        assert_eq!(set.lock().registered.len(), 1);
+        drop(second);
+        assert!(set.lock().registered.is_empty());
+    }
+}

@@ -1,0 +1,136 @@
+//! Deletes the objects of deleted topics after their grace time.
+//!
+//! Differs: in Kafka the leader deletes them at once, and they stay for ever if it fails
+//! (KAFKA-15313). Here any broker does it, by a note in `__remote_log_owner`.
+//!
+//! Invariant: only a topic that this cluster has had gets a note. An unknown folder in the store stays.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_tiered_storage::marker::DeletedTopic;
+use ottla_tiered_storage::records::OWNER_TOPIC;
+use ottla_tiered_storage::{LogStarts, SegmentMetadata};
+use ottla_wire::common::uuid::Uuid;
+use tokio::time::{sleep, timeout};
+
+use super::status::QUIET_FAILURES;
+use super::{AT_ONCE, Key, Tiering, text};
+
+/// The leader of `__remote_log_owner` does the work. The others step in this many intervals later,
+/// because that leader may be Apache Kafka.
+const INTERVALS_FOR_LEADER: i64 = 10;
+
+pub(super) async fn run(tiering: Arc<Tiering>) {
+    let (mut swept, mut failures) = (BTreeSet::new(), 0_u32);
+    loop {
+        match round(&tiering, &mut swept).await {
+            Ok(next_ms) => {
+                failures = 0;
+                let pause =
+                    next_ms.map(|next_ms| Duration::from_millis(next_ms.saturating_sub(tiering.clock.now_ms()).max(1).unsigned_abs()));
+                let _ = timeout(pause.unwrap_or(Duration::MAX), tiering.tier.news.topics_changed.notified()).await;
+            }
+            Err(problem) => {
+                if failures > QUIET_FAILURES {
+                    tiering.warnings.tell("the objects of deleted topics stay", &problem);
+                }
+                failures = failures.saturating_add(1);
+            }
+        }
+        // A round walks all lists, so news of many topics share one.
+        sleep(tiering.pause_after(failures)).await;
+    }
+}
+
+/// Returns when the next topic is due. `swept` has the topics that await their last sweep.
+async fn round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i64>, String> {
+    let mut listed: BTreeMap<Uuid, (String, Vec<Key>)> = BTreeMap::new();
+    let image = tiering.replicas.image();
+    tiering.tier.lists.each(&mut |key, list| {
+        if image.topics.topic_by_id(key.0).is_none() {
+            listed.entry(key.0).or_insert_with(|| (list.topic().to_owned(), Vec::new())).1.push(key);
+        }
+    });
+    let noted = update_notes(tiering, &listed).await?;
+    swept.retain(|topic_id| noted.contains_key(topic_id) && !listed.contains_key(topic_id));
+
+    let config = tiering.config.current();
+    let leads = tiering.replicas.image().topics.partition(OWNER_TOPIC, 0).is_some_and(|it| it.leader == tiering.broker_id());
+    let delay_ms = if leads { 0 } else { config.long("remote.log.manager.task.interval.ms").saturating_mul(INTERVALS_FOR_LEADER) };
+    let (mut times, mut outcome) = (Vec::<i64>::new(), Ok(()));
+    for (&topic_id, topic) in &noted {
+        let due_ms = topic.deleted_ms.saturating_add(config.long("remote.log.deleted.topic.retention.ms")).saturating_add(delay_ms);
+        // An upload that was under way can arrive after the first sweep.
+        let (last_ms, now_ms) = (due_ms.saturating_add(config.long("remote.log.sweep.interval.ms")), tiering.clock.now_ms());
+        times.extend([due_ms, last_ms].into_iter().find(|&ms| ms > now_ms));
+        if now_ms < due_ms || (now_ms < last_ms && swept.contains(&topic_id)) {
+            continue;
+        }
+        let partitions = listed.remove(&topic_id).unwrap_or_default().1;
+        match delete(tiering, topic_id, &topic.name, &partitions).await {
+            Ok(()) if now_ms >= last_ms => tiering.note_deleted(topic_id, None).await?,
+            Ok(()) => drop(swept.insert(topic_id)),
+            failed => outcome = failed,
+        }
+    }
+    tiering.tier.forget_counters(&tiering.replicas.image());
+    outcome.map(|()| times.into_iter().min())
+}
+
+/// Notes the topics that have gone, forgets those that were restored, and returns the notes.
+async fn update_notes(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Key>)>) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
+    let mut noted = tiering.deleted_topics().await?;
+    // A deletion that was just seen replaces its note, which may be from before a restore.
+    let mut doubtful = tiering.tier.news.deleted_topics.lock().clone();
+    doubtful.extend(listed.iter().filter(|(id, _)| !noted.contains_key(*id)).map(|(id, (name, _))| (*id, name.clone())));
+    doubtful.extend(noted.iter().filter(|(id, _)| exists(tiering, **id)).map(|(id, topic)| (*id, topic.name.clone())));
+    if !doubtful.is_empty() {
+        // A topic that this broker's metadata lacks may be new.
+        tiering.catch_up_with_controller().await?;
+    }
+    for (topic_id, name) in doubtful {
+        if !exists(tiering, topic_id) {
+            let topic = DeletedTopic { name, deleted_ms: tiering.clock.now_ms() };
+            tiering.note_deleted(topic_id, Some(&topic)).await?;
+            noted.insert(topic_id, topic);
+        } else if noted.remove(&topic_id).is_some() {
+            tiering.note_deleted(topic_id, None).await?;
+        }
+        tiering.tier.news.deleted_topics.lock().remove(&topic_id);
+    }
+    Ok(noted)
+}
+
+fn exists(tiering: &Tiering, topic_id: Uuid) -> bool {
+    tiering.replicas.image().topics.topic_by_id(topic_id).is_some()
+}
+
+async fn delete(tiering: &Tiering, topic_id: Uuid, name: &str, partitions: &[Key]) -> Result<(), String> {
+    let is_gone = || !exists(tiering, topic_id) && !tiering.tier.news.deleted_topics.lock().contains_key(&topic_id);
+    for &key in partitions {
+        loop {
+            let oldest: Vec<SegmentMetadata> = tiering.tier.lists.with(key, |list| list.segments().take(AT_ONCE).collect())?;
+            if oldest.is_empty() || !is_gone() {
+                break;
+            }
+            tiering.delete(&oldest, &is_gone).await?;
+        }
+    }
+    tiering.owns_bucket().await?;
+    let mut leftovers = tiering.storage().list(Some(name)).await.map_err(text)?;
+    leftovers.retain(|listed| listed.topic_id == topic_id);
+    tiering.delete_unlisted(&leftovers, &is_gone).await?;
+    let has_starts = LogStarts::exist(tiering.storage(), topic_id).await.map_err(text)?;
+    if has_starts && tiering.may_delete(&is_gone).await? {
+        LogStarts::delete_topic(tiering.storage(), topic_id).await.map_err(text)?;
+    }
+    if is_gone() {
+        tiering.tier.lists.forget(topic_id);
+        if !partitions.is_empty() || !leftovers.is_empty() {
+            tracing::info!("deleted the remote segments of the deleted topic {name} ({topic_id})");
+        }
+    }
+    Ok(())
+}

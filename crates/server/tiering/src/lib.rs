@@ -1,0 +1,307 @@
+//! Tiered storage (KIP-405): uploads closed segments to a store, lets them leave the disk, and deletes
+//! them there when they expire. Source: `RemoteLogManager`. `docs/internals/steps/tiering.md` has the
+//! order of the steps.
+//!
+//! Invariant: each tiered replica has one task, and only that task changes its remote segments.
+//! Invariant: no lock of a partition, a log or a list is held while the store is asked.
+
+mod deleted_topics;
+mod limits;
+mod lists;
+mod log_starts;
+mod marker_searches;
+mod own_topics;
+mod ownership;
+mod replica;
+mod status;
+mod tier;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_log::internal::tier::History;
+use ottla_tiered_storage::list::{SegmentList, Span, View};
+use ottla_tiered_storage::records::{Event, SegmentState};
+use ottla_tiered_storage::{ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
+use ottla_wire::internal::Backoff;
+use ottla_wire::internal::sync::Mutex;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
+
+use self::limits::Limits;
+use self::own_topics::OwnTopics;
+pub use self::ownership::places::incarnation_at;
+use self::ownership::{Ownership, places};
+use self::replica::Replica;
+use self::status::Warnings;
+pub use self::status::{PartitionStatus, Status, TopicCounters};
+pub use self::tier::Tier;
+use ottla_client::nodes::NodeCredentials;
+use ottla_control_plane::config::DynamicConfig;
+use ottla_control_plane::quorum::ControllerHandle;
+use ottla_log::metadata::cache::MetadataCache;
+use ottla_replication::partition::Partition;
+use ottla_replication::replicas::Replicas;
+use ottla_replication::tier::is_tiered;
+use ottla_server_common::side_by_side::side_by_side;
+use ottla_server_common::tasks::boxed;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+/// So many segments of a partition are deleted, described or looked for at a time.
+const AT_ONCE: usize = 32;
+
+/// A topic's id and a partition's number.
+type Key = (Uuid, i32);
+
+/// The tiering of one broker. Its errors are lines for the operator.
+pub struct Tiering {
+    tier: Arc<Tier>,
+    config: Arc<DynamicConfig>,
+    clock: Arc<dyn Clock>,
+    controller: ControllerHandle,
+    metadata: Arc<MetadataCache>,
+    replicas: Arc<Replicas>,
+    metadata_topic: OwnTopics,
+    ownership: Ownership,
+    limits: Limits,
+    warnings: Warnings,
+    tiered: Mutex<BTreeMap<TopicPartition, (Arc<Replica>, AbortHandle)>>,
+}
+
+/// What tiering needs of a running broker.
+pub struct TieringParts {
+    pub cluster_id: String,
+    pub config: Arc<DynamicConfig>,
+    pub controller: ControllerHandle,
+    pub metadata: Arc<MetadataCache>,
+    pub replicas: Arc<Replicas>,
+    pub credentials: NodeCredentials,
+}
+
+/// What remote reads need.
+impl Tier {
+    pub fn storage(&self) -> &RemoteStorage {
+        &self.settings.storage
+    }
+
+    /// Returns the remote span of a replica that has this offset, or else the next one. Fails with
+    /// REPLICA_NOT_AVAILABLE until the list of segments is loaded.
+    pub fn span(&self, partition: &Partition, offset: i64) -> Result<Option<Span>, ErrorCode> {
+        self.look(partition, |view| view.span(offset))
+    }
+
+    /// As [`View::find_span`]. The inner error is the first offset of a hole.
+    pub fn find_span(
+        &self,
+        partition: &Partition,
+        offset: i64,
+        wanted: &mut dyn FnMut(i64, bool) -> bool,
+    ) -> Result<Result<Option<Span>, i64>, ErrorCode> {
+        self.look(partition, |view| view.find_span(offset, wanted))
+    }
+
+    fn look<T>(&self, partition: &Partition, look: impl FnOnce(View<'_>) -> T) -> Result<T, ErrorCode> {
+        let history = partition.log()?.history();
+        self.lists.with(key_of(partition), |list| look(view(list, &history))).map_err(|_| ErrorCode::ReplicaNotAvailable)
+    }
+}
+
+impl Tiering {
+    pub fn new(tier: Arc<Tier>, parts: TieringParts) -> Arc<Tiering> {
+        let tiering = Arc::new(Tiering {
+            metadata_topic: OwnTopics::new(&parts, tier.settings.client.clone()),
+            ownership: Ownership::new(OwnTopics::new(&parts, None), parts.cluster_id),
+            clock: Arc::clone(&parts.replicas.host().clock),
+            config: parts.config,
+            controller: parts.controller,
+            metadata: parts.metadata,
+            replicas: parts.replicas,
+            limits: Limits::default(),
+            warnings: Warnings::default(),
+            tiered: Mutex::default(),
+            tier,
+        });
+        tiering.tier.running.get_or_init(|| Arc::downgrade(&tiering));
+        tiering
+    }
+
+    pub fn storage(&self) -> &RemoteStorage {
+        &self.tier.settings.storage
+    }
+
+    pub fn status(&self) -> Status {
+        let partitions = self.tiered.lock().values().map(|(replica, _)| replica.status()).collect();
+        let problem = self.ownership.problem(self.interval()).or_else(|| self.tier.lists.problem());
+        Status { problem, partitions, topics: self.tier.counters() }
+    }
+
+    /// Does all the work, until it is dropped.
+    pub async fn run(self: Arc<Self>) {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(boxed(lists::follow(Arc::clone(&self))));
+        tasks.spawn(boxed(deleted_topics::run(Arc::clone(&self))));
+        tasks.spawn(boxed(places::follow(Arc::clone(&self))));
+        tasks.spawn(boxed(ownership::renew_while_idle(Arc::clone(&self))));
+        let (mut next_round, mut late) = (Instant::now() + self.interval(), BTreeSet::new());
+        self.tier.news.wake_all();
+        loop {
+            let (mut names, wakes_all) = self.tier.news.take();
+            if wakes_all {
+                self.storage().limit_index_cache(self.setting("remote.log.index.file.cache.total.size.bytes"));
+                names.extend(self.replicas.partitions().iter().map(|partition| partition.topic_partition().clone()));
+            }
+            if Instant::now() >= next_round {
+                self.tiered.lock().values().for_each(|(replica, _)| replica.wake_if_changed());
+                names.append(&mut late);
+                next_round = Instant::now() + self.interval();
+            }
+            late.extend(names.into_iter().filter(|name| !self.look_after(name, &mut tasks)));
+            while tasks.try_join_next().is_some() {}
+            let _ = tokio::time::timeout_at(next_round, self.tier.news.arrived()).await;
+        }
+    }
+
+    /// Starts, wakes or ends the task of a replica. Returns false if a slow disk has kept the replica
+    /// from following the metadata so far.
+    fn look_after(self: &Arc<Self>, name: &TopicPartition, tasks: &mut JoinSet<()>) -> bool {
+        let image = self.replicas.image();
+        let hosted = self.replicas.partition(&name.topic, name.partition).ok();
+        let assigned = image.topics.partition(&name.topic, name.partition).filter(|it| it.replicas.contains(&self.broker_id()));
+        let is_settled = assigned.and(image.topics.topic(&name.topic)).map(|topic| topic.id) == hosted.as_ref().map(|it| it.topic_id());
+        let is_clean = |list: &SegmentList| list.is_empty() && list.abandoned_uploads() == 0;
+        let has_segments = |partition: &Partition| self.tier.lists.with(key_of(partition), is_clean) == Ok(false);
+        let wanted =
+            hosted.filter(|partition| is_tiered(&image, &name.topic) || self.replicas.is_draining(name) || has_segments(partition));
+        let mut tiered = self.tiered.lock();
+        match (tiered.get(name), wanted) {
+            (Some((replica, task)), Some(partition)) if Arc::ptr_eq(&replica.partition, &partition) && !task.is_finished() => {
+                replica.wake()
+            }
+            (_, wanted) => {
+                if let Some((_, task)) = tiered.remove(name) {
+                    task.abort();
+                }
+                if let Some(replica) = wanted.map(Replica::new) {
+                    let task = tasks.spawn(boxed(replica::run(Arc::clone(self), Arc::clone(&replica))));
+                    tiered.insert(name.clone(), (replica, task));
+                    self.tier.lists.want();
+                }
+            }
+        }
+        is_settled
+    }
+
+    fn broker_id(&self) -> i32 {
+        self.replicas.broker_id()
+    }
+
+    /// Returns the current value of a config that cannot be negative.
+    fn setting(&self, name: &str) -> u64 {
+        self.config.current().long(name).unsigned_abs()
+    }
+
+    fn interval(&self) -> Duration {
+        Duration::from_millis(self.setting("remote.log.manager.task.interval.ms").min(u32::MAX.into()))
+    }
+
+    fn pause_after(&self, failures: u32) -> Duration {
+        Backoff::new(Duration::from_millis(250), self.interval()).exact(failures)
+    }
+
+    /// Waits until this broker has the metadata that the active controller has now. A broker that was
+    /// paused or cut off thus learns of it before it deletes.
+    async fn catch_up_with_controller(&self) -> Result<(), String> {
+        if self.controller.confirm_current().await { Ok(()) } else { Err("the active controller does not answer".to_owned()) }
+    }
+
+    /// Returns how many of the first spans the store has, and what is wrong with the next.
+    async fn confirm(&self, spans: &[Span]) -> (usize, Result<(), RemoteError>) {
+        let mut found = 0;
+        for some in spans.chunks(AT_ONCE) {
+            for result in side_by_side((0..some.len()).collect(), |at: usize| self.storage().confirm(&some[at].segment)).await {
+                if result.is_err() {
+                    return (found, result);
+                }
+                found += 1;
+            }
+        }
+        (found, Ok(()))
+    }
+
+    /// Brings segments of one partition into a state.
+    async fn announce(&self, segments: &[SegmentMetadata], state: SegmentState) -> Result<(), String> {
+        self.write(segments.iter().map(|segment| Event::new(segment, state)).collect()).await
+    }
+
+    /// Deletes segments of one partition. `may_go_on` is asked with current metadata, before the list
+    /// says so and again afterwards, because nothing fences the write of a deposed leader.
+    async fn delete(&self, segments: &[SegmentMetadata], may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
+        let Some(first) = segments.first() else { return Ok(()) };
+        let _turn = self.limits.deletions.turn(self.setting("remote.log.manager.expiration.thread.pool.size")).await;
+        if !self.may_delete(may_go_on).await? {
+            return Ok(());
+        }
+        let unannounced: Vec<SegmentMetadata> = self.tier.lists.with((first.topic_id, first.partition), |list| {
+            segments.iter().filter(|it| list.state(it.id).is_some_and(|state| state != SegmentState::DeleteStarted)).cloned().collect()
+        })?;
+        self.announce(&unannounced, SegmentState::DeleteStarted).await?;
+        if !self.may_delete(may_go_on).await? {
+            return Ok(());
+        }
+        let results = side_by_side((0..segments.len()).collect(), |at: usize| self.storage().delete(&segments[at])).await;
+        let deleted: Vec<SegmentMetadata> = segments.iter().zip(&results).filter(|it| it.1.is_ok()).map(|it| it.0.clone()).collect();
+        self.tier.count(&first.topic, |counters| {
+            counters.delete_requests += segments.len() as u64;
+            counters.delete_errors += (segments.len() - deleted.len()) as u64;
+        });
+        self.announce(&deleted, SegmentState::DeleteFinished).await?;
+        results.into_iter().try_for_each(|result| result.map_err(text))
+    }
+
+    /// Deletes segments that the store has and the list does not.
+    async fn delete_unlisted(&self, segments: &[ListedSegment], may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
+        for some in segments.chunks(AT_ONCE) {
+            if !self.may_delete(may_go_on).await? {
+                break;
+            }
+            let results = side_by_side((0..some.len()).collect(), |at: usize| self.storage().delete_listed(&some[at])).await;
+            results.into_iter().try_for_each(|result| result.map_err(text))?;
+        }
+        Ok(())
+    }
+
+    async fn may_delete(&self, may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<bool, String> {
+        self.owns_bucket().await?;
+        self.catch_up_with_controller().await?;
+        Ok(may_go_on())
+    }
+}
+
+fn key_of(partition: &Partition) -> Key {
+    (partition.topic_id(), partition.topic_partition().partition)
+}
+
+fn view<'a>(list: &'a SegmentList, history: &'a History) -> View<'a> {
+    View {
+        list,
+        epochs: &history.epochs,
+        log_start_offset: history.log_start_offset,
+        local_log_start_offset: history.local_log_start_offset,
+        log_end_offset: history.log_end_offset,
+        without: &[],
+    }
+}
+
+/// It takes fresh entropy, because the clone of a running machine has the same generators.
+fn new_id() -> Uuid {
+    Uuid::random(&mut Random::from_entropy())
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}

@@ -1,0 +1,90 @@
+//! Limits how much of tiering's work runs at a time, and the rate of uploads (KIP-956).
+
+use std::time::Duration;
+
+use ottla_control_plane::config::BrokerConfig;
+use ottla_server_common::rate::{TokenBucket, Windows};
+use ottla_server_common::tasks::spawn_blocking;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::text;
+
+const DISK_THREADS: u64 = 4;
+/// A longer call no longer counts towards [`DISK_THREADS`], because its disk may hang.
+const DISK_PATIENCE: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(super) struct Limits {
+    pub(super) uploads: Pool,
+    pub(super) deletions: Pool,
+    /// Listings, and the checks before segments leave the disk.
+    pub(super) searches: Pool,
+    /// Empty leaders that catch up with their lists. A store that hangs must not hold them up.
+    pub(super) elections: Pool,
+    disk: Pool,
+    uploaded: Mutex<TokenBucket>,
+}
+
+impl Limits {
+    /// Runs work that may block, without a thread for each of thousands of partitions.
+    pub(super) async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T, String> + Send + 'static) -> Result<T, String> {
+        let turn = self.disk.turn(DISK_THREADS).await;
+        let mut task = spawn_blocking(work);
+        let in_time = tokio::time::timeout(DISK_PATIENCE, &mut task).await;
+        drop(turn);
+        match in_time {
+            Ok(result) => result.map_err(text)?,
+            Err(_) => task.await.map_err(text)?,
+        }
+    }
+
+    /// Counts an upload, or returns for how many milliseconds the quota is used up.
+    ///
+    /// Differs: Kafka forgets an upload after its windows, so large segments exceed its quota.
+    pub(super) fn admit_upload(&self, config: &BrokerConfig, size_bytes: u64, monotonic_ms: u64) -> Result<(), u64> {
+        let limit = config.long("remote.log.manager.copy.max.bytes.per.second") as f64;
+        let windows = Windows {
+            count: usize::try_from(config.long("remote.log.manager.copy.quota.window.num")).unwrap_or(1),
+            size_ms: config.long("remote.log.manager.copy.quota.window.size.seconds") * 1000,
+        };
+        let (mut uploaded, now_ms) = (self.uploaded.lock(), monotonic_ms.cast_signed());
+        let throttle_ms = uploaded.throttle_ms(windows, limit, now_ms);
+        if throttle_ms > 0 {
+            return Err(throttle_ms.unsigned_abs());
+        }
+        uploaded.take(windows, limit, size_bytes as f64, now_ms);
+        Ok(())
+    }
+}
+
+/// Turns whose number is a config that may change.
+pub(super) struct Pool {
+    turns: Semaphore,
+    size: Mutex<u64>,
+}
+
+impl Default for Pool {
+    fn default() -> Pool {
+        Pool { turns: Semaphore::new(0), size: Mutex::new(0) }
+    }
+}
+
+impl Pool {
+    pub(super) async fn turn(&self, wanted_size: u64) -> SemaphorePermit<'_> {
+        loop {
+            {
+                let mut size = self.size.lock();
+                self.turns.add_permits(wanted_size.saturating_sub(*size) as usize);
+                *size = wanted_size.max(*size);
+            }
+            let turn = self.turns.acquire().await.expect("nothing closes the semaphore");
+            let mut size = self.size.lock();
+            if *size <= wanted_size {
+                return turn;
+            }
+            *size -= 1;
+            turn.forget();
+        }
+    }
+}

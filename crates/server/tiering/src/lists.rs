@@ -1,0 +1,328 @@
+//! The lists of all remote segments of the cluster, kept in step with `__remote_log_metadata`. Sources:
+//! `TopicBasedRemoteLogMetadataManager`, `ConsumerTask`.
+//!
+//! Invariant: a list has only what the topic has now. If the topic is cut, replaced or repartitioned,
+//! it is read again, so that leaders see what it lacks and mend it before another broker needs it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_client::producer::partition_for_key;
+use ottla_log::metadata::image::{MetadataImage, TopicImage};
+use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
+use ottla_server_common::tasks::boxed;
+use ottla_tiered_storage::SegmentMetadata;
+use ottla_tiered_storage::list::SegmentList;
+use ottla_tiered_storage::records::{Event, METADATA_TOPIC, partitioning_key};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Backoff;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::own_topics::{Cursor, Fetched, OwnTopics};
+use super::status::QUIET_FAILURES;
+use super::{Key, Tiering};
+
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+/// That many pauses take about three seconds.
+const QUIET_FETCHES: u32 = 8;
+const RECORDS_OF_A_BATCH: usize = 250;
+
+#[derive(Default)]
+pub(super) struct Lists {
+    /// One for each partition of the topic.
+    shards: watch::Sender<Vec<Arc<Shard>>>,
+    is_wanted: AtomicBool,
+    wanted: Notify,
+    creation_problem: Mutex<Option<String>>,
+}
+
+struct Shard {
+    topic_id: Uuid,
+    lists: Mutex<BTreeMap<Key, SegmentList>>,
+    /// It changes only under the lock of the lists.
+    progress: watch::Sender<Progress>,
+    problem: Mutex<Option<String>>,
+}
+
+#[derive(Clone, Copy)]
+struct Progress {
+    cursor: Cursor,
+    /// The end offset that was seen first.
+    ready_at: Option<i64>,
+}
+
+impl Progress {
+    fn is_ready(&self) -> bool {
+        self.ready_at.is_some_and(|offset| self.cursor.next_offset >= offset)
+    }
+}
+
+fn shard_of((topic_id, partition): Key, count: usize) -> i32 {
+    partition_for_key(&partitioning_key(topic_id, partition), count)
+}
+
+pub(super) fn not_ready() -> String {
+    format!("{METADATA_TOPIC} has not been read yet")
+}
+
+impl Lists {
+    /// Has the topic created if it is missing.
+    pub(super) fn want(&self) {
+        if !self.is_wanted.swap(true, Ordering::AcqRel) {
+            self.wanted.notify_one();
+        }
+    }
+
+    fn shard(&self, key: Key) -> Option<Arc<Shard>> {
+        let shards = self.shards.borrow();
+        shards.get(shard_of(key, shards.len()) as usize).cloned()
+    }
+
+    /// Shows a partition's list to `look`, unless it is not loaded.
+    pub(super) fn with<T>(&self, key: Key, look: impl FnOnce(&SegmentList) -> T) -> Result<T, String> {
+        let shard = self.shard(key).ok_or_else(not_ready)?;
+        let lists = shard.lists.lock();
+        if !shard.progress().is_ready() {
+            return Err(not_ready());
+        }
+        Ok(look(lists.get(&key).unwrap_or(&SegmentList::default())))
+    }
+
+    /// Waits until a partition's list is loaded.
+    pub(super) async fn ready(&self, key: Key) {
+        loop {
+            let mut replaced = self.shards.subscribe();
+            match self.shard(key).map(|shard| shard.progress.subscribe()) {
+                // The wait fails when the shard is replaced.
+                Some(mut progress) => {
+                    if progress.wait_for(Progress::is_ready).await.is_ok() {
+                        return;
+                    }
+                }
+                None => drop(replaced.changed().await),
+            }
+        }
+    }
+
+    /// Shows `visit` each loaded list that has segments. Returns whether all are loaded.
+    pub(super) fn each(&self, visit: &mut dyn FnMut(Key, &SegmentList)) -> bool {
+        let shards = self.shards.borrow().clone();
+        let ready: Vec<_> = shards.iter().filter(|shard| shard.progress().is_ready()).collect();
+        for shard in &ready {
+            shard.lists.lock().iter().filter(|(_, list)| !list.is_empty()).for_each(|(key, list)| visit(*key, list));
+        }
+        !shards.is_empty() && ready.len() == shards.len()
+    }
+
+    /// Returns a few finished segments of topics that exist.
+    pub(super) fn samples(&self, image: &MetadataImage) -> Result<Vec<SegmentMetadata>, String> {
+        let mut samples = Vec::new();
+        let is_whole = self.each(&mut |(topic_id, _), list| {
+            if samples.len() < 3 && image.topics.topic_by_id(topic_id).is_some() {
+                samples.extend(list.last_finished());
+            }
+        });
+        if is_whole || !samples.is_empty() || image.topics.topic(METADATA_TOPIC).is_none() { Ok(samples) } else { Err(not_ready()) }
+    }
+
+    /// Frees the empty lists of a deleted topic.
+    pub(super) fn forget(&self, topic_id: Uuid) {
+        let shards = self.shards.borrow().clone();
+        for shard in shards {
+            shard.lists.lock().retain(|key, list| key.0 != topic_id || !list.is_empty());
+        }
+    }
+
+    pub(super) fn problem(&self) -> Option<String> {
+        let of_creation = self.creation_problem.lock().clone();
+        of_creation.or_else(|| self.shards.borrow().iter().find_map(|shard| shard.problem.lock().clone()))
+    }
+}
+
+impl Shard {
+    fn new(topic_id: Uuid, partition: i32) -> Arc<Shard> {
+        let progress = watch::Sender::new(Progress { cursor: Cursor::at(partition, 0), ready_at: None });
+        Arc::new(Shard { topic_id, lists: Mutex::default(), progress, problem: Mutex::default() })
+    }
+
+    fn progress(&self) -> Progress {
+        *self.progress.borrow()
+    }
+
+    fn begin_again(&self, tiering: &Tiering, start_offset: i64) {
+        let mut lists = self.lists.lock();
+        self.progress.send_replace(Progress { cursor: Cursor::at(self.progress().cursor.partition, start_offset), ready_at: None });
+        tiering.tier.news.wake(lists.iter().map(|(key, list)| TopicPartition::new(list.topic(), key.1)));
+        lists.clear();
+    }
+
+    fn apply(&self, tiering: &Tiering, shard_count: usize, bytes: &Bytes, high_watermark: i64) -> Result<(), String> {
+        let (mut lists, before) = (self.lists.lock(), self.progress());
+        if bytes.is_empty() && before.is_ready() {
+            return Ok(());
+        }
+        let mut progress = Progress { ready_at: before.ready_at.or(Some(high_watermark)), ..before };
+        let (index, mut changed) = (before.cursor.partition, BTreeSet::<Key>::new());
+        let advanced = progress.cursor.advance(bytes, &mut |record| match record.value.map_or(Ok(None), Event::decode) {
+            Ok(Some(event)) => {
+                let key = (event.segment.topic_id, event.segment.partition);
+                // After a change of the count, Kafka's brokers do not find the other records either.
+                if shard_of(key, shard_count) == index {
+                    lists.entry(key).or_default().apply(&event);
+                    changed.extend(before.is_ready().then_some(key));
+                }
+            }
+            Ok(None) => {}
+            Err(reason) => tiering.warnings.tell(&format!("offset {} of {METADATA_TOPIC}-{index} is skipped", record.offset), &reason),
+        });
+        self.progress.send_replace(progress);
+        if progress.is_ready() && !before.is_ready() {
+            changed.extend(lists.keys().copied());
+        }
+        let (news, image) = (&tiering.tier.news, tiering.replicas.image());
+        news.wake(changed.iter().map(|key| TopicPartition::new(lists[key].topic(), key.1)));
+        if changed.iter().any(|key| image.topics.topic_by_id(key.0).is_none()) {
+            news.topics_changed.notify_one();
+        }
+        advanced.map_err(|error| format!("{METADATA_TOPIC}-{index} cannot be read at offset {}: {error}", progress.cursor.next_offset))
+    }
+}
+
+impl Tiering {
+    /// Writes records of one partition, and returns when its list has them.
+    pub(super) async fn write(&self, mut events: Vec<Event>) -> Result<(), String> {
+        for batch in events.chunks_mut(RECORDS_OF_A_BATCH) {
+            let (topic, shard) = self.place_of((batch[0].segment.topic_id, batch[0].segment.partition))?;
+            let mut records = Vec::new();
+            for event in batch {
+                (event.segment.broker_id, event.segment.event_timestamp_ms) = (self.broker_id(), self.clock.now_ms());
+                records.push((None, Some(event.encode()?)));
+            }
+            let end_offset = self.metadata_topic.append(&topic, shard.progress().cursor.partition, &records).await?;
+            self.read_up_to(shard, end_offset).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a partition's list has all that was written before the call.
+    pub(super) async fn catch_up_with_list(&self, key: Key) -> Result<(), String> {
+        let (topic, shard) = self.place_of(key)?;
+        let end_offset = self.metadata_topic.offset(&topic, shard.progress().cursor.partition, LATEST_TIMESTAMP).await?;
+        self.read_up_to(shard, end_offset).await
+    }
+
+    fn place_of(&self, key: Key) -> Result<(Arc<TopicImage>, Arc<Shard>), String> {
+        let topic = self.metadata_topic.topic(METADATA_TOPIC)?;
+        let shard = self.tier.lists.shard(key).filter(|shard| shard.topic_id == topic.id).ok_or_else(not_ready)?;
+        Ok((topic, shard))
+    }
+
+    async fn read_up_to(&self, shard: Arc<Shard>, end_offset: i64) -> Result<(), String> {
+        let mut progress = shard.progress.subscribe();
+        drop(shard);
+        let has_ended = progress.wait_for(|it| it.cursor.next_offset >= end_offset || !it.is_ready());
+        let is_read = matches!(timeout(self.tier.settings.consume_wait, has_ended).await, Ok(Ok(it)) if it.is_ready());
+        if is_read { Ok(()) } else { Err(not_ready()) }
+    }
+}
+
+/// Creates the topic when it is needed, and keeps one reader for each of its leaders.
+pub(super) async fn follow(tiering: Arc<Tiering>) {
+    let (lists, mut readers) = (&tiering.tier.lists, JoinSet::new());
+    loop {
+        let topic = tiering.metadata.image().topics.topic(METADATA_TOPIC).cloned();
+        readers.shutdown().await;
+        let mut shards = lists.shards.borrow().clone();
+        if shards.first().map(|shard| (shard.topic_id, shards.len())) != topic.as_ref().map(|it| (it.id, it.partition_count())) {
+            if !shards.is_empty() {
+                tracing::warn!(
+                    "{METADATA_TOPIC} was deleted or has more partitions; leaders will list their segments again from the store"
+                );
+            }
+            shards = topic.iter().flat_map(|topic| topic.partitions.keys().map(|&index| Shard::new(topic.id, index))).collect();
+            lists.shards.send_replace(shards.clone());
+            tiering.tier.news.wake_all();
+        }
+        let mut by_leader: BTreeMap<i32, Vec<Arc<Shard>>> = BTreeMap::new();
+        if let Some(topic) = &topic {
+            *lists.creation_problem.lock() = None;
+            topic.partitions.values().zip(shards).for_each(|(partition, shard)| by_leader.entry(partition.leader).or_default().push(shard));
+            for shards in by_leader.into_values() {
+                readers.spawn(boxed(read(Arc::clone(&tiering), Arc::clone(topic), shards)));
+            }
+        }
+        let has_changed = |image: &MetadataImage| image.topics.topic(METADATA_TOPIC).map(Arc::as_ptr) != topic.as_ref().map(Arc::as_ptr);
+        tokio::select! {
+            biased;
+            _ = tiering.metadata.wait_for(has_changed) => {}
+            () = create(&tiering), if topic.is_none() => {}
+        }
+    }
+}
+
+/// Keeps trying until it is dropped.
+async fn create(tiering: &Tiering) {
+    let (lists, settings) = (&tiering.tier.lists, &tiering.tier.settings);
+    while !lists.is_wanted.load(Ordering::Acquire) {
+        lists.wanted.notified().await;
+    }
+    let retention_ms = settings.retention_ms.to_string();
+    let configs = [("cleanup.policy", "delete"), ("retention.ms", retention_ms.as_str())];
+    for failures in 0..u32::MAX {
+        let created = tiering.metadata_topic.create(METADATA_TOPIC, settings.partitions, settings, &configs).await;
+        if let Some(problem) = created.err().filter(|_| failures >= QUIET_FAILURES) {
+            tiering.warnings.tell("tiered storage cannot begin", &problem);
+            *lists.creation_problem.lock() = Some(problem);
+        }
+        sleep(tiering.pause_after(failures.min(4))).await;
+    }
+}
+
+/// Reads the partitions that one broker leads.
+async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Shard>>) {
+    let (topics, mut failures, mut waits) = (tiering.metadata_topic.apart(), 0_u32, false);
+    loop {
+        let problem = read_once(&tiering, &topics, &topic, &shards, waits).await.err();
+        failures = if problem.is_some() { (failures + 1).min(QUIET_FETCHES) } else { 0 };
+        let problem = problem.filter(|_| failures == QUIET_FETCHES);
+        shards.iter().for_each(|shard| shard.problem.lock().clone_from(&problem));
+        if let Some(problem) = problem {
+            tiering.warnings.tell("the list of remote segments cannot be read", &problem);
+        }
+        waits = failures == 0 && shards.iter().all(|shard| shard.progress().ready_at.is_some());
+        if failures > 0 {
+            sleep(PAUSES.exact(failures - 1)).await;
+        }
+    }
+}
+
+async fn read_once(tiering: &Tiering, topics: &OwnTopics, topic: &TopicImage, shards: &[Arc<Shard>], waits: bool) -> Result<(), String> {
+    let cursors: Vec<Cursor> = shards.iter().map(|shard| shard.progress().cursor).collect();
+    let mut outcome = Ok(());
+    for (at, fetched) in topics.fetch(topic, &cursors, waits).await?.into_iter().enumerate() {
+        let (shard, index) = (&shards[at], cursors[at].partition);
+        let result = match fetched {
+            Ok(Fetched::Records { bytes, high_watermark }) => {
+                if !bytes.is_empty() {
+                    // A long load would otherwise keep a thread from clients.
+                    tokio::task::yield_now().await;
+                }
+                shard.apply(tiering, topic.partition_count(), &bytes, high_watermark)
+            }
+            Ok(Fetched::Cut) => topics.offset(topic, index, EARLIEST_TIMESTAMP).await.map(|start_offset| {
+                tracing::info!("{METADATA_TOPIC}-{index} was cut, so it is read from offset {start_offset}");
+                shard.begin_again(tiering, start_offset);
+            }),
+            Err(problem) => Err(problem),
+        };
+        outcome = outcome.and(result);
+    }
+    outcome
+}

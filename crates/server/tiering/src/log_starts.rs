@@ -1,0 +1,52 @@
+//! Tells the store where a log starts, so that a replica which has lost its disk, a restore and a reader
+//! of the bucket know it too. [`LogStarts`] has the objects. Kafka keeps it only on the replicas.
+
+use std::time::Duration;
+
+use ottla_replication::partition::Partition;
+use ottla_tiered_storage::LogStarts;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::time::timeout;
+
+use super::{Tiering, key_of, text};
+
+/// Below the 30 seconds after which clients give a request up.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+impl Tiering {
+    /// For DeleteRecords, which must not succeed while the records could come back.
+    pub async fn confirm_deletion(&self, partition: &Partition, offset: i64) -> Result<(), ErrorCode> {
+        self.store_log_start(partition, offset).await.map_err(|cause| {
+            let name = partition.topic_partition();
+            self.warnings.tell(&format!("{name}: DeleteRecords is not confirmed until the store knows the new log start"), &cause);
+            ErrorCode::KafkaStorageError
+        })
+    }
+
+    pub(super) async fn log_starts(&self, partition: &Partition) -> Result<LogStarts, String> {
+        let (topic_id, index) = key_of(partition);
+        timeout(PATIENCE, LogStarts::read(self.storage(), topic_id, index)).await.map_err(|_| "the store does not answer")?.map_err(text)
+    }
+
+    /// Returns when the store knows that the records before `offset` are deleted.
+    pub(super) async fn store_log_start(&self, partition: &Partition, offset: i64) -> Result<(), String> {
+        if offset <= 0 {
+            return Ok(());
+        }
+        let epochs = partition.check_disk().and_then(|()| partition.leader_log(-1)).map_err(|code| text(code.message()))?.history().epochs;
+        // No deleted record has a later epoch than the first that stays.
+        let first = epochs.iter().rfind(|(_, start)| *start <= offset).or(epochs.first());
+        let epoch = first.map_or_else(|| partition.leader_epoch(), |(epoch, _)| *epoch);
+        let stored = async {
+            self.create_store_if_unused().await?;
+            let starts = self.log_starts(partition).await?;
+            if starts.has(epoch, offset) {
+                return Ok(());
+            }
+            // A clone's start would delete the original's records.
+            self.owns_bucket().await?;
+            starts.add(self.storage(), epoch, offset).await.map_err(text)
+        };
+        timeout(PATIENCE, stored).await.unwrap_or_else(|_| Err("the store does not answer".to_owned()))
+    }
+}

@@ -1,0 +1,38 @@
+//! Remembers how the transactions end that are open after a remote segment. Without this, each fetch
+//! from the segment would read up to their markers again.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_log::storage::log::Log;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
+
+const SEGMENTS_KEPT: usize = 4096;
+
+#[derive(Clone)]
+pub struct MarkerSearch {
+    pub next_offset: i64,
+    /// The epoch of the offset before that. A log with another one there has another history.
+    pub epoch: Option<i32>,
+    /// By producer id: whether its first marker aborts.
+    pub aborts: BTreeMap<i64, bool>,
+}
+
+#[derive(Default)]
+pub struct MarkerSearches(Mutex<VecDeque<(Uuid, MarkerSearch)>>);
+
+impl MarkerSearches {
+    /// Returns the search after a segment as far as it has come in this log, or a new one at `from`.
+    pub fn resume(&self, segment_id: Uuid, log: &Log, from: i64) -> MarkerSearch {
+        let known = self.0.lock().iter().find(|it| it.0 == segment_id).map(|it| it.1.clone());
+        let known = known.filter(|it| it.next_offset <= log.high_watermark() && log.epoch_of(it.next_offset - 1) == it.epoch);
+        known.unwrap_or(MarkerSearch { next_offset: from, epoch: None, aborts: BTreeMap::new() })
+    }
+
+    pub fn keep(&self, segment_id: Uuid, search: &MarkerSearch) {
+        let mut all = self.0.lock();
+        all.retain(|it| it.0 != segment_id);
+        all.truncate(SEGMENTS_KEPT - 1);
+        all.push_front((segment_id, search.clone()));
+    }
+}

@@ -1,0 +1,279 @@
+//! Checks that the store belongs to this cluster before anything is written to it, deleted from it, or
+//! dropped from a disk in reliance on it. [`ottla_tiered_storage::marker`] has the rules.
+
+pub(super) mod places;
+mod takeover;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
+use ottla_object_storage::Condition;
+use ottla_tiered_storage::backup::Store;
+use ottla_tiered_storage::backup::plan::{check_has_keys, is_restored};
+use ottla_tiered_storage::marker::{self, DeletedTopic, Found, Marker, Note, Notes, Verdict};
+use ottla_tiered_storage::records::OWNER_TOPIC;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::batch::Record;
+use tokio::time::Instant;
+
+use self::takeover::TAKEOVER;
+use super::own_topics::{Cursor, Fetched, OwnTopics};
+use super::{Tiering, new_id, text};
+
+const TOPIC_CONFIGS: [(&str, &str); 3] = [("cleanup.policy", "compact"), ("retention.ms", "-1"), ("segment.bytes", "1048576")];
+/// A first claim reads the marker three times, and other brokers may write in between.
+const MAX_LOOKS: usize = 8;
+/// An idle cluster renews its token this often, or each `remote.log.sweep.interval.ms` if that is less.
+const IDLE_RENEWAL_MS: u64 = 600_000;
+
+pub(super) struct Ownership {
+    topics: OwnTopics,
+    cluster_id: String,
+    /// The number of checks that have begun.
+    checks: AtomicU64,
+    state: tokio::sync::Mutex<State>,
+    problem: Mutex<Option<(String, Instant)>>,
+}
+
+#[derive(Default)]
+struct State {
+    notes: Notes,
+    /// The id of the topic that the notes are from.
+    read: Option<(Uuid, Cursor)>,
+    /// The number and the result of the last check without a claim, and with one.
+    results: [Option<(u64, Result<(), String>)>; 2],
+    /// A token that may not have reached the store. It is used again, so that a long outage does not
+    /// push the marker's token out of the topic.
+    unwritten: Option<Uuid>,
+    renewed_at: Option<Instant>,
+}
+
+fn note_in(record: Record) -> Note {
+    let string = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
+    Note { key: record.key.map(string).unwrap_or_default(), value: record.value.map(string) }
+}
+
+impl Ownership {
+    pub(super) fn new(topics: OwnTopics, cluster_id: String) -> Ownership {
+        Ownership { topics, cluster_id, checks: AtomicU64::new(0), state: tokio::sync::Mutex::default(), problem: Mutex::default() }
+    }
+
+    /// Work that has failed is tried again within the `interval`, so an older failure holds nothing up.
+    pub(super) fn problem(&self, interval: Duration) -> Option<String> {
+        self.problem.lock().clone().filter(|(_, at)| at.elapsed() < 2 * interval + Duration::from_secs(60)).map(|(problem, _)| problem)
+    }
+
+    async fn read_notes(&self, state: &mut State) -> Result<(), String> {
+        let topic = self.topics.topic(OWNER_TOPIC).ok();
+        if state.read.map(|(id, _)| id) != topic.as_ref().map(|topic| topic.id) {
+            *state = State { read: topic.as_ref().map(|topic| (topic.id, Cursor::at(0, 0))), ..State::default() };
+        }
+        let (Some(topic), Some((_, cursor))) = (topic, &mut state.read) else { return Ok(()) };
+        let end_offset = self.topics.offset(&topic, 0, LATEST_TIMESTAMP).await?;
+        while cursor.next_offset != end_offset {
+            match self.topics.fetch(&topic, &[*cursor], false).await?.swap_remove(0)? {
+                Fetched::Records { bytes, .. } if bytes.is_empty() => break,
+                Fetched::Records { bytes, .. } => {
+                    let read = cursor.advance(&bytes, &mut |record| state.notes.apply(&note_in(record)));
+                    read.map_err(|error| format!("{OWNER_TOPIC} cannot be read: {error}"))?;
+                }
+                // What was read stays true, and the next claim writes a token that all brokers find.
+                Fetched::Cut => *cursor = Cursor::at(0, self.topics.offset(&topic, 0, EARLIEST_TIMESTAMP).await?),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Keeps the token fresh while nothing else does. A block-level image of the cluster looks like a restart,
+/// and only a newer token than its own shows it that the original has gone on.
+pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
+    let mut has_failed = false;
+    loop {
+        let idle = Duration::from_millis(tiering.setting("remote.log.sweep.interval.ms").min(IDLE_RENEWAL_MS));
+        tokio::time::sleep(if has_failed { tiering.interval() } else { idle.max(tiering.interval()) }).await;
+        let leads = tiering.replicas.partition(OWNER_TOPIC, 0).is_ok_and(|partition| partition.is_leader());
+        let renewed = if leads { tiering.owns_bucket().await } else { Ok(()) };
+        if let (Err(cause), true) = (&renewed, has_failed) {
+            tiering.warnings.tell("this cluster cannot confirm that it owns the store", cause);
+        }
+        has_failed = renewed.is_err();
+    }
+}
+
+impl Tiering {
+    /// Fails unless this cluster owns the store now, and claims a free one. Call it before each write
+    /// or deletion.
+    pub async fn owns_bucket(&self) -> Result<(), String> {
+        self.check_store(true).await
+    }
+
+    /// As [`Tiering::owns_bucket`], for a broker that stops. The last broker of a cluster can neither
+    /// renew the token nor ask for the topic's end, because too few replicas are in sync.
+    pub async fn still_owns_bucket(&self) -> Result<(), String> {
+        if marker::owner(self.storage()).await.map_err(text)?.is_none() {
+            return self.owns_bucket().await;
+        }
+        self.read_own_replica().await?;
+        self.check_store(false).await?;
+        self.check_is_no_clone(&mut *self.ownership.state.lock().await).await
+    }
+
+    /// Takes the notes that this broker's disk has beyond those that it has read. Committed or not, a
+    /// token there is one of this cluster.
+    async fn read_own_replica(&self) -> Result<(), String> {
+        let Some(partition) = self.replicas.partition(OWNER_TOPIC, 0).ok().filter(|it| !it.is_stalled()) else { return Ok(()) };
+        let Ok(log) = partition.log() else { return Ok(()) };
+        let mut state = self.ownership.state.lock().await;
+        let Some((_, mut cursor)) = state.read.filter(|(id, _)| *id == partition.topic_id()) else { return Ok(()) };
+        while cursor.next_offset < log.log_end_offset() {
+            let (log, offset) = (Arc::clone(&log), cursor.next_offset);
+            let bytes = self.limits.on_disk(move || log.read_verified(offset, 1 << 20).map_err(text)).await?;
+            cursor.advance(&bytes, &mut |record| state.notes.apply(&note_in(record))).map_err(text)?;
+            if cursor.next_offset <= offset {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Callers that wait together share a check, but never one that began before their call.
+    pub(super) async fn check_store(&self, claims: bool) -> Result<(), String> {
+        let ownership = &self.ownership;
+        let begun_before = ownership.checks.load(Ordering::Acquire);
+        let mut state = ownership.state.lock().await;
+        if let Some((_, result)) = state.results[usize::from(claims)].as_ref().filter(|(number, _)| *number >= begun_before) {
+            return result.clone();
+        }
+        let number = ownership.checks.fetch_add(1, Ordering::AcqRel);
+        let result = Box::pin(self.check_marker(&mut state, claims)).await;
+        let has_failed = matches!(state.results[usize::from(claims)].replace((number, result.clone())), Some((_, Err(_))));
+        *ownership.problem.lock() = result.clone().err().filter(|_| has_failed).map(|problem| (problem, Instant::now()));
+        result
+    }
+
+    async fn check_marker(&self, state: &mut State, claims: bool) -> Result<(), String> {
+        let ownership = &self.ownership;
+        if state.notes.store_id.is_none() {
+            ownership.read_notes(state).await?;
+        }
+        if claims && state.notes.store_id.is_none() {
+            self.prepare_first_claim().await?;
+        }
+        let mut first_found = None;
+        for _ in 0..MAX_LOOKS {
+            let store_id = state.notes.store_id;
+            let (found, condition) = marker::read(self.storage()).await.map_err(text)?;
+            if state.notes.judge(&found, &ownership.cluster_id) != Verdict::Ours {
+                ownership.read_notes(state).await?;
+            }
+            let has_changed = *first_found.get_or_insert_with(|| found.clone()) != found;
+            let verdict = match state.notes.judge(&found, &ownership.cluster_id) {
+                Verdict::Free if found == Found::Nothing && is_restored(&self.replicas.image()) => Verdict::Foreign {
+                    reason: "is missing, so this cluster was restored from another bucket or prefix".to_owned(),
+                    code: ownership.cluster_id.clone(),
+                },
+                verdict => verdict,
+            };
+            // A restore has handed the bucket over, and no broker has claimed it yet.
+            if verdict == Verdict::Free && found != Found::Nothing {
+                check_has_keys(&Store::new(self.storage().clone()), &ownership.cluster_id).await.map_err(text)?;
+            }
+            if claims && !matches!(verdict, Verdict::Foreign { .. }) {
+                self.check_is_no_clone(state).await?;
+            }
+            match (verdict, found) {
+                // Another broker has made the first claim since the marker was read.
+                _ if state.notes.store_id != store_id => {}
+                (Verdict::Ours | Verdict::Free, _) if !claims => return Ok(()),
+                (Verdict::Ours, Found::Marker(marker)) if store_id.is_none() => {
+                    self.note(state, Note::store(marker.store_id, new_id())).await?
+                }
+                (Verdict::Ours, _) if has_changed => {
+                    (state.unwritten, state.renewed_at) = (None, Some(Instant::now()));
+                    return Ok(());
+                }
+                (Verdict::Ours, _) if state.renewed_at.is_some_and(|at| at.elapsed() < self.interval()) => return Ok(()),
+                (Verdict::Ours, Found::Marker(marker)) if state.unwritten == Some(marker.token) => state.unwritten = None,
+                (Verdict::Ours | Verdict::Free, _) => self.claim(state, condition).await?,
+                (Verdict::Foreign { reason, code }, found) => {
+                    let url = marker::url(self.storage());
+                    if !self.takes_over(&code) {
+                        return Err(format!(
+                            "the marker {url} {reason}; correct the store's settings, or, if no other cluster uses this store, set the \
+                             broker config {TAKEOVER}={code}"
+                        ));
+                    }
+                    self.prepare_takeover(&state.notes, &found).await?;
+                    tracing::warn!("this cluster takes the store over, as {TAKEOVER} asks, although {url} {reason}");
+                    self.note_places(state).await?;
+                    self.claim(state, condition).await?;
+                }
+            }
+        }
+        Err(format!("the store does not keep what is written to {}", marker::url(self.storage())))
+    }
+
+    /// A directory cannot be listed before it is a store, so a cluster that has never claimed one creates it.
+    pub(super) async fn create_store_if_unused(&self) -> Result<(), String> {
+        let image = self.replicas.image();
+        if image.topics.topic(OWNER_TOPIC).is_some() || is_restored(&image) || self.storage().bucket().check().await.is_ok() {
+            return Ok(());
+        }
+        self.prepare_first_claim().await
+    }
+
+    /// A cluster that Apache Kafka has tiered has no marker yet, so its segments show which store is
+    /// the right one.
+    async fn prepare_first_claim(&self) -> Result<(), String> {
+        let mut problem = None;
+        for segment in self.tier.lists.samples(&self.replicas.image())? {
+            let Err(error) = self.storage().confirm(&segment).await else { return Ok(()) };
+            problem = Some(format!("this broker may have another bucket or prefix than its cluster has used: {error}"));
+        }
+        match problem {
+            Some(problem) => Err(problem),
+            None => self.storage().bucket().create().await.map_err(text),
+        }
+    }
+
+    async fn claim(&self, state: &mut State, condition: Condition) -> Result<(), String> {
+        let store_id = state.notes.store_id;
+        let token = state.unwritten.unwrap_or_else(new_id);
+        if state.unwritten.is_none() {
+            let offset = state.read.map_or(0, |(_, cursor)| cursor.next_offset);
+            self.note(state, Note::token(self.broker_id(), offset, token)).await?;
+            state.unwritten = Some(token);
+        }
+        self.vouch_for_others(state).await?;
+        // Brokers that find the same store empty must agree on its id, even if it ignores conditions.
+        let by_url = || Uuid::from_u128(1 << 64 | u128::from(crc32c::crc32c(marker::url(self.storage()).as_bytes())));
+        let marker = Marker { cluster_id: self.ownership.cluster_id.clone(), store_id: store_id.unwrap_or_else(by_url), token };
+        marker::write(self.storage(), &marker, condition).await.map_err(text)
+    }
+
+    async fn note(&self, state: &mut State, note: Note) -> Result<(), String> {
+        let topics = &self.ownership.topics;
+        topics.create(OWNER_TOPIC, 1, &self.tier.settings, &TOPIC_CONFIGS).await?;
+        let topic = topics.topic(OWNER_TOPIC)?;
+        topics.append(&topic, 0, &[(Some(note.key.into()), note.value.map(Bytes::from))]).await?;
+        self.ownership.read_notes(state).await
+    }
+
+    /// Returns the deleted topics whose objects may still be in the store.
+    pub(super) async fn deleted_topics(&self) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
+        let mut state = self.ownership.state.lock().await;
+        self.ownership.read_notes(&mut state).await?;
+        Ok(state.notes.deleted_topics.clone())
+    }
+
+    pub(super) async fn note_deleted(&self, topic_id: Uuid, topic: Option<&DeletedTopic>) -> Result<(), String> {
+        let mut state = self.ownership.state.lock().await;
+        self.note(&mut state, Note::deleted(topic_id, topic)).await
+    }
+}

@@ -1,0 +1,141 @@
+//! Lets an operator give the store to this cluster, unless that would destroy records which only the store
+//! has.
+
+use std::cmp::Reverse;
+
+use ottla_log::metadata::image::{MetadataImage, TopicImage};
+use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
+use ottla_replication::tier::is_tiered;
+use ottla_tiered_storage::backup::{Store, logs};
+use ottla_tiered_storage::list::SegmentList;
+use ottla_tiered_storage::marker::{self, Found, Notes};
+use ottla_tiered_storage::records::OWNER_TOPIC;
+use ottla_tiered_storage::{LogStarts, RemoteError};
+use ottla_wire::common::topic_name;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
+
+use super::Tiering;
+use crate::own_topics::{Cursor, Fetched};
+use crate::text;
+
+pub(super) const TAKEOVER: &str = "remote.log.storage.takeover";
+
+impl Tiering {
+    pub(super) fn takes_over(&self, code: &str) -> bool {
+        // A dynamic code that was used up must not hide a newer one in the properties.
+        [&self.config.current(), self.config.static_config()]
+            .iter()
+            .any(|config| config.value(TAKEOVER).as_str().map(str::trim) == Some(code))
+    }
+
+    /// Fails if another cluster has continued a partition of this one, as the original of an old copy or a
+    /// restored successor has. Then takes back that cluster's deletions.
+    pub(super) async fn prepare_takeover(&self, notes: &Notes, found: &Found) -> Result<(), String> {
+        let image = self.replicas.image();
+        // Then nothing speaks of another cluster, and the leaders that have lost their logs with the
+        // notes answer nobody until the takeover is done.
+        let has_lost_notes = image.topics.topic(OWNER_TOPIC).is_some() && notes.lack_own_marker(found, &self.ownership.cluster_id);
+        self.check_backups_are_not_ahead(&image, has_lost_notes).await?;
+        self.check_segments_are_not_ahead(&image, has_lost_notes).await?;
+        if has_lost_notes { Ok(()) } else { self.store_own_log_starts(&image, found).await }
+    }
+
+    /// Readers of the store could not tell the two histories apart.
+    async fn check_segments_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
+        let mut segments = self.storage().list(None).await.map_err(text)?;
+        segments.retain(|listed| listed.is_whole);
+        if has_lost_notes {
+            // The list may be lost too. Each empty leader reads its own manifests, so the last ones will do.
+            segments.shared_sort_by_key(|listed| (listed.topic_id, listed.partition, Reverse(listed.start_offset)));
+            segments.dedup_by_key(|listed| (listed.topic_id, listed.partition));
+        }
+        for listed in segments {
+            let Some((topic, leader_epoch)) = partition_in(image, listed.topic_id, listed.partition) else { continue };
+            let end_of = |list: &SegmentList| list.last_finished().map_or(0, |last| last.end_offset + 1);
+            let is_beyond = |list: &SegmentList| list.state(listed.id).is_none() && end_of(list) <= listed.start_offset;
+            if !self.tier.lists.with((listed.topic_id, listed.partition), is_beyond)? {
+                continue;
+            }
+            // A restored cluster lists no segment that had expired before.
+            let segment = match self.storage().describe(&listed).await {
+                Err(RemoteError::Damaged { .. }) if has_lost_notes => continue,
+                described => described.map_err(text)?,
+            };
+            let own_start = || self.ownership.topics.offset(topic, listed.partition, EARLIEST_TIMESTAMP);
+            if segment.leader_epochs.last().is_some_and(|&(epoch, _)| epoch > leader_epoch)
+                || (!has_lost_notes && own_start().await.map_err(waits)? <= segment.end_offset)
+            {
+                return Err(refusal(topic, listed.partition, listed.start_offset, "those segments"));
+            }
+        }
+        Ok(())
+    }
+
+    /// This cluster's next backup would replace or continue them. Another cluster's backups of the
+    /// coordinators' topics do not count, because any cluster that runs continues those.
+    async fn check_backups_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
+        let (topics, store) = (&self.ownership.topics, Store::new(self.storage().clone()));
+        for (topic_id, partition) in logs::partitions(&store).await.map_err(text)? {
+            let counts = |name: &str| !is_tiered(image, name) && (has_lost_notes || !topic_name::is_internal(name));
+            let known = partition_in(image, topic_id, partition).filter(|(topic, _)| counts(&topic.name));
+            let Some((topic, leader_epoch)) = known else { continue };
+            let backup = logs::End::load(&store, topic_id, partition).await.map_err(text)?;
+            let end = topics.offset(topic, partition, LATEST_TIMESTAMP).await.map_err(waits)?;
+            let mut is_foreign = backup.offset > end || backup.writer_epoch > leader_epoch;
+            if !is_foreign && backup.offset > 0 {
+                let own = topics.fetch(topic, &[Cursor::at(partition, backup.offset - 1)], false).await?.swap_remove(0)?;
+                is_foreign = matches!(own, Fetched::Records { bytes, .. } if backup.differs_from(&bytes));
+            }
+            if is_foreign {
+                return Err(refusal(topic, partition, end.min(backup.offset), &backup.folder));
+            }
+        }
+        Ok(())
+    }
+
+    /// Another cluster's start would delete this one's records, as soon as the marker is this one's.
+    async fn store_own_log_starts(&self, image: &MetadataImage, found: &Found) -> Result<(), String> {
+        let storage = self.storage();
+        for (topic_id, partition) in LogStarts::partitions(storage).await.map_err(text)? {
+            let Some((topic, _)) = partition_in(image, topic_id, partition) else { continue };
+            let starts = LogStarts::read(storage, topic_id, partition).await.map_err(text)?;
+            // Another broker has been quicker, so leaders may be storing newer starts already.
+            if marker::read(storage).await.map_err(text)?.0 != *found {
+                break;
+            }
+            let (epoch, offset) =
+                self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await.map_err(|cause| {
+                    format!("{}, or remove {}, which brings its deleted records back", waits(cause), starts.url(storage))
+                })?;
+            let stored = starts.of(&[]);
+            if stored > offset {
+                tracing::warn!(
+                    "{}-{partition}: the store had the log start {stored}, and gets this cluster's, {offset}; if this cluster has deleted \
+                     the records in between, delete them again",
+                    topic.name
+                );
+            }
+            starts.replace(storage, epoch.max(0), offset).await.map_err(text)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the topic and the leader epoch of a partition that this cluster has.
+fn partition_in(image: &MetadataImage, topic_id: Uuid, partition: i32) -> Option<(&TopicImage, i32)> {
+    let topic = image.topics.topic_by_id(topic_id)?;
+    Some((&**topic, topic.partition(partition)?.leader_epoch))
+}
+
+fn waits(cause: String) -> String {
+    format!("{TAKEOVER} waits for the leader of a partition: {cause}; if its disk is lost, use ottla restore")
+}
+
+fn refusal(topic: &TopicImage, partition: i32, offset: i64, objects: &str) -> String {
+    format!(
+        "{TAKEOVER} is not obeyed, because another cluster has continued {}-{partition} in the store near offset {offset}, or this one \
+         has lost that log; bring the records back with ottla restore, or give this cluster a copy of the store without {objects}",
+        topic.name
+    )
+}

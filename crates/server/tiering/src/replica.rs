@@ -1,0 +1,333 @@
+//! The task of one tiered replica. It sleeps until its log, its list or the metadata changes, or a time
+//! is due. Each round then begins from the log and the list as they are, so nothing can be stale after
+//! an election or a move between disks (KAFKA-16711).
+
+mod copy;
+mod empty_leader;
+mod expiry;
+mod holes;
+mod log_start;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use ottla_log::internal::tier::{History, LocalSegment};
+use ottla_log::storage::log::Log;
+use ottla_replication::partition::Partition;
+use ottla_replication::tier::is_tiered;
+use ottla_replication::waiters::Waiter;
+use ottla_tiered_storage::SegmentMetadata;
+use ottla_tiered_storage::list::View;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::sync::Mutex;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::status::{PartitionStatus, QUIET_FAILURES};
+use super::{Tiering, key_of, text, view};
+
+/// So many partitions list or check their objects at a time.
+const SEARCHES: u64 = 16;
+/// Retention follows the wall clock, which may jump.
+const LONGEST_SLEEP_MS: u64 = 3_600_000;
+
+pub(super) struct Replica {
+    pub(super) partition: Arc<Partition>,
+    woken: Notify,
+    /// The partition's count of changes at the beginning of the last round.
+    seen: AtomicU64,
+    status: Mutex<PartitionStatus>,
+}
+
+impl Replica {
+    pub(super) fn new(partition: Arc<Partition>) -> Arc<Replica> {
+        let status = Mutex::new(PartitionStatus::new(partition.topic_partition().clone()));
+        Arc::new(Replica { partition, woken: Notify::new(), seen: AtomicU64::new(0), status })
+    }
+
+    pub(super) fn wake(&self) {
+        self.woken.notify_one();
+    }
+
+    /// Appends do not wake the task, but they count towards `retention.bytes`.
+    pub(super) fn wake_if_changed(&self) {
+        if self.partition.wake_ups() != self.seen.load(Ordering::Relaxed) {
+            self.wake();
+        }
+    }
+
+    pub(super) fn status(&self) -> PartitionStatus {
+        self.status.lock().clone()
+    }
+}
+
+/// The parts of a round. Each pauses by itself after a failure, so that a store that refuses
+/// deletions still gets uploads.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Inherit,
+    Mend,
+    Release,
+    Expire,
+    Copy,
+    Delete,
+    Sweep,
+    Start,
+}
+
+impl Step {
+    fn effect_of_failure(self) -> &'static str {
+        match self {
+            Step::Inherit => "the leader may lack its last records, and serves nobody until it knows the remote records",
+            Step::Mend => "old records cannot be read",
+            Step::Release => "segments stay on the disk",
+            Step::Expire => "retention is not applied",
+            Step::Copy => "segments are not uploaded",
+            Step::Delete | Step::Sweep => "old objects stay in the store",
+            Step::Start => "the log start is not compared with the store's, so deleted records can come back",
+        }
+    }
+}
+
+struct Failure {
+    count: u32,
+    retry_ms: u64,
+    cause: String,
+}
+
+/// What a task keeps between rounds. Times are those of the monotonic clock.
+#[derive(Default)]
+struct Memory {
+    role: Option<Role>,
+    failures: BTreeMap<Step, Failure>,
+    /// An upload whose end is not in the list yet.
+    unannounced: Option<Box<SegmentMetadata>>,
+    /// Uploads that this task has given up, so nobody will finish them.
+    abandoned: Vec<Uuid>,
+    /// Finished segments that the store lacks, while the disk or another object has their records.
+    missing: Vec<Uuid>,
+    /// Since when the replicas in sync have known that a segment is needless.
+    needless_since_ms: BTreeMap<Uuid, u64>,
+    /// When the store was first changed after the last sweep.
+    unswept_since_ms: Option<u64>,
+    /// The list's count of abandoned uploads before the last sweep.
+    swept_uploads: u64,
+    /// The role in which the last sweep was made.
+    swept_as: Option<Role>,
+    /// When this leader first asked for the list, while it served nobody.
+    awaits_list_since_ms: Option<u64>,
+    /// The log may be from a snapshot of the disk, and so lack a later start.
+    may_be_set_back: bool,
+    /// This leader knows the log start of those before it.
+    has_learned_start: bool,
+    /// The store is known to have this log start.
+    stored_start: i64,
+    due_ms: Option<u64>,
+    /// The last stable offset for which the next upload waits.
+    awaited_offset: Option<i64>,
+}
+
+/// What the metadata says of a replica. A change ends the round that is under way.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Role {
+    /// `None` for a follower.
+    leader_epoch: Option<i32>,
+    /// Also while the replica drains.
+    is_tiered: bool,
+}
+
+impl Role {
+    fn of(tiering: &Tiering, partition: &Partition) -> Role {
+        let (image, name) = (tiering.replicas.image(), partition.topic_partition());
+        let registration = image.topics.topic_by_id(partition.topic_id()).and_then(|topic| topic.partition(name.partition));
+        let led = registration.filter(|it| it.leader == tiering.broker_id() && tiering.replicas.host().is_registered());
+        Role {
+            leader_epoch: led.map(|it| it.leader_epoch),
+            is_tiered: is_tiered(&image, &name.topic) || tiering.replicas.is_draining(name),
+        }
+    }
+}
+
+pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
+    let (mut memory, partition) = (Memory::default(), &*replica.partition);
+    loop {
+        let role = Role::of(&tiering, partition);
+        if memory.role.replace(role) != Some(role) {
+            (memory.failures, memory.unannounced, memory.missing) = (BTreeMap::new(), None, Vec::new());
+            (memory.has_learned_start, memory.stored_start, memory.awaits_list_since_ms) = (false, 0, None);
+            let status = PartitionStatus::new(partition.topic_partition().clone());
+            *replica.status.lock() = PartitionStatus { is_leader: role.leader_epoch.is_some(), ..status };
+        }
+        (memory.due_ms, memory.awaited_offset) = (None, None);
+        replica.seen.store(partition.wake_ups(), Ordering::Relaxed);
+        let mut has_news = false;
+        let role_has_changed = async {
+            while Role::of(&tiering, partition) == role {
+                replica.woken.notified().await;
+                has_news = true;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = role_has_changed => continue,
+            // The box keeps a sleeping task small.
+            () = Box::pin(round(&tiering, &replica, role, &mut memory)) => {}
+        }
+        if !has_news {
+            let pause = memory.due_ms.map(|ms| Duration::from_millis(ms.saturating_sub(tiering.clock.monotonic_ms())));
+            tokio::select! {
+                biased;
+                _ = timeout(pause.unwrap_or(Duration::MAX), replica.woken.notified()) => {}
+                () = becomes_stable(partition, memory.awaited_offset) => {}
+            }
+        }
+    }
+}
+
+async fn becomes_stable(partition: &Partition, offset: Option<i64>) {
+    let Some(offset) = offset else { return std::future::pending().await };
+    let waiter = Waiter::new();
+    let _registration = partition.register(&waiter);
+    while partition.is_stalled() || !partition.log().is_ok_and(|log| log.last_stable_offset() >= offset) {
+        waiter.woken().await;
+        // A hanging transaction must not make each append wake this task.
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+async fn round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut Memory) {
+    let partition = &replica.partition;
+    let inherits = !partition.is_stalled() && partition.awaits_store();
+    let serving_epoch = role.leader_epoch.filter(|_| !inherits);
+    let log = partition.check_disk().and_then(|()| serving_epoch.map_or_else(|| partition.log(), |epoch| partition.leader_log(epoch)));
+    let Some(log) = log.ok().filter(|log| log.is_tiered() == role.is_tiered) else {
+        memory.due_ms = Some(tiering.clock.monotonic_ms() + tiering.interval().as_millis() as u64);
+        return;
+    };
+    let mut round = Round { tiering, replica, role, history: log.history(), log, local: Vec::new(), highest_remote_offset: -1, memory };
+    if inherits {
+        return round.take(Step::Inherit).await;
+    }
+    round.memory.failures.remove(&Step::Inherit);
+    if round.look().is_err() {
+        tiering.tier.lists.ready(key_of(partition)).await;
+        return replica.wake();
+    }
+    let steps: &[Step] = match (role.leader_epoch, role.is_tiered) {
+        (Some(_), true) => &[Step::Start, Step::Mend, Step::Release, Step::Expire, Step::Copy, Step::Delete, Step::Sweep],
+        (Some(_), false) => &[Step::Delete, Step::Sweep],
+        (None, true) => &[Step::Release],
+        (None, false) => &[],
+    };
+    for &step in steps {
+        round.take(step).await;
+    }
+}
+
+struct Round<'a> {
+    tiering: &'a Tiering,
+    replica: &'a Replica,
+    role: Role,
+    log: Arc<Log>,
+    history: History,
+    /// Empty until a step needs them.
+    local: Vec<LocalSegment>,
+    highest_remote_offset: i64,
+    memory: &'a mut Memory,
+}
+
+impl Round<'_> {
+    /// Compares the log with the list, and tells the log what is uploaded.
+    fn look(&mut self) -> Result<(), String> {
+        (self.history, self.local) = (self.log.history(), Vec::new());
+        let found = self.trusted(|view| (view.highest_remote_offset(), view.list.totals()));
+        self.log.set_highest_remote_offset(&self.history, found.as_ref().ok().map(|(offset, _)| *offset));
+        let mut status = self.replica.status.lock();
+        status.is_ready = found.is_ok();
+        (self.highest_remote_offset, (status.remote_segments, status.remote_bytes)) = found?;
+        Ok(())
+    }
+
+    fn view<T>(&self, look: impl FnOnce(View<'_>) -> T) -> Result<T, String> {
+        self.tiering.tier.lists.with(key_of(&self.replica.partition), |list| look(view(list, &self.history)))
+    }
+
+    /// As [`Round::view`], without the segments that were found to be missing.
+    fn trusted<T>(&self, look: impl FnOnce(View<'_>) -> T) -> Result<T, String> {
+        self.view(|view| look(View { without: &self.memory.missing, ..view }))
+    }
+
+    async fn catch_up(&mut self) -> Result<(), String> {
+        self.tiering.catch_up_with_list(key_of(&self.replica.partition)).await?;
+        self.look()
+    }
+
+    async fn list_local_segments(&mut self) -> Result<(), String> {
+        if self.local.is_empty() && self.history.local_log_start_offset < self.history.log_end_offset {
+            let log = Arc::clone(&self.log);
+            self.local = self.tiering.limits.on_disk(move || log.local_segments().map_err(text)).await?;
+        }
+        Ok(())
+    }
+
+    fn has_role(&self) -> bool {
+        Role::of(self.tiering, &self.replica.partition) == self.role
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.tiering.clock.monotonic_ms()
+    }
+
+    fn again_in(&mut self, pause_ms: u64) {
+        let due_ms = self.now_ms() + pause_ms.min(LONGEST_SLEEP_MS);
+        self.memory.due_ms = Some(self.memory.due_ms.map_or(due_ms, |known| known.min(due_ms)));
+    }
+
+    /// Returns whether a time of the monotonic clock has come. If not, another round begins then.
+    fn is_due(&mut self, due_ms: u64) -> bool {
+        let pause_ms = due_ms.saturating_sub(self.now_ms());
+        if pause_ms > 0 {
+            self.again_in(pause_ms);
+        }
+        pause_ms == 0
+    }
+
+    fn plan_sweep(&mut self) {
+        self.memory.unswept_since_ms = self.memory.unswept_since_ms.or(Some(self.now_ms()));
+    }
+
+    async fn take(&mut self, step: Step) {
+        let (count, retry_ms) = self.memory.failures.get(&step).map_or((0, 0), |failure| (failure.count, failure.retry_ms));
+        if !self.is_due(retry_ms) {
+            return;
+        }
+        // Thousands of rounds may wait at a time, and most steps have nothing to do.
+        let result = match step {
+            Step::Inherit => Box::pin(self.inherit()).await,
+            Step::Start => Box::pin(self.share_log_start()).await,
+            Step::Mend => Box::pin(self.mend()).await,
+            Step::Release => Box::pin(self.release()).await,
+            Step::Expire => Box::pin(self.expire()).await,
+            Step::Copy => Box::pin(self.copy()).await,
+            Step::Delete => Box::pin(self.delete()).await,
+            Step::Sweep => Box::pin(self.sweep()).await,
+        };
+        self.memory.failures.remove(&step);
+        if let Err(cause) = result {
+            let effect = format!("{}: {}", self.replica.partition.topic_partition(), step.effect_of_failure());
+            tracing::debug!("{effect}: {cause}");
+            if count >= QUIET_FAILURES {
+                self.tiering.warnings.tell(&effect, &cause);
+            }
+            let pause_ms = self.tiering.pause_after(count).as_millis() as u64;
+            let failure = Failure { count: count.saturating_add(1), retry_ms: self.now_ms() + pause_ms, cause };
+            self.memory.failures.insert(step, failure);
+            self.again_in(pause_ms);
+        }
+        let lasting = self.memory.failures.iter().find(|(_, failure)| failure.count > QUIET_FAILURES);
+        let problem = lasting.map(|(step, failure)| format!("{}: {}", step.effect_of_failure(), failure.cause));
+        self.replica.status.lock().problem = problem.or_else(|| self.hanging_transaction());
+    }
+}

@@ -1,0 +1,199 @@
+//! Has a replica that was elected with an empty log, or one that has lost its end, continue after the
+//! records in the store.
+//!
+//! Differs: in Kafka it gives their offsets out again, and then deletes all remote segments.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_replication::partition::Inheritance;
+use ottla_tiered_storage::list::View;
+use ottla_tiered_storage::records::SegmentState;
+use ottla_tiered_storage::{LogStarts, SegmentMetadata};
+use tokio::time::timeout;
+
+use super::{Round, SEARCHES, Step};
+use crate::lists::not_ready;
+use crate::status::QUIET_FAILURES;
+use crate::{key_of, text, view};
+
+/// A list that takes longer counts as a failure, so that the operator hears of it.
+const LIST_PATIENCE: Duration = Duration::from_secs(10);
+
+fn advice(error: impl std::fmt::Display) -> String {
+    format!("{error}; mend the store, or give its records up by switching the topic's tiering off")
+}
+
+impl Round<'_> {
+    pub(super) async fn inherit(&mut self) -> Result<(), String> {
+        // The metadata here is about to follow the partition's, which wakes this task.
+        let Some(leader_epoch) = self.role.leader_epoch else { return Ok(()) };
+        let (tiering, partition) = (self.tiering, Arc::clone(&self.replica.partition));
+        let seems_short =
+            if partition.seems_short() { self.read_list().await.map(|()| true)? } else { self.check_end(leader_epoch).await? };
+        let unchanged = Inheritance { log_start_offset: self.history.log_start_offset, end: None };
+        let inheritance = if !seems_short {
+            unchanged
+        } else if self.log.has_lost_end() || self.view(|view| view.inheritance(leader_epoch, &[]).is_some())? {
+            // The list may have lost records too, and nothing in it would show that.
+            let (unlisted, starts) = self.search_store().await?;
+            self.inheritance(leader_epoch, &unlisted, &starts).await?
+        } else if self.history.log_end_offset == 0
+            && tiering.replicas.log_dirs().previous_broker_epoch() < 0
+            && let Ok((unlisted, starts)) = self.search_store().await
+        {
+            // A log that the disk has kept is believed, like one with records, so an outage does not stop
+            // it. This only catches a crash between the creation of a log and that of its sign.
+            self.inheritance(leader_epoch, &unlisted, &starts).await?
+        } else {
+            unchanged
+        };
+        tiering.limits.on_disk(move || partition.lead_after(leader_epoch, inheritance).map_err(|code| text(code.message()))).await?;
+        self.again_in(0);
+        Ok(())
+    }
+
+    async fn read_list(&mut self) -> Result<(), String> {
+        let tiering = self.tiering;
+        timeout(LIST_PATIENCE, tiering.tier.lists.ready(key_of(&self.replica.partition))).await.map_err(|_| not_ready())?;
+        let _turn = tiering.limits.elections.turn(SEARCHES).await;
+        self.catch_up().await
+    }
+
+    /// Returns whether the list knows of records beyond the log of an only replica. Nearly every such log is
+    /// whole, so it does not wait for ever for a list whose brokers are down.
+    async fn check_end(&mut self, leader_epoch: i32) -> Result<bool, String> {
+        // A snapshot was either taken while the broker ran, or lacks the epoch of its next run. Between two
+        // runs lies one epoch without a leader.
+        let has_missed_a_run = self.log.latest_epoch().is_none_or(|latest| latest < leader_epoch - 2);
+        self.memory.may_be_set_back |= has_missed_a_run || self.tiering.replicas.log_dirs().previous_broker_epoch() < 0;
+        let now_ms = self.now_ms();
+        let since_ms = *self.memory.awaits_list_since_ms.get_or_insert(now_ms);
+        if let Err(cause) = self.read_list().await {
+            if !self.is_due(since_ms + LIST_PATIENCE.as_millis() as u64) {
+                return Err(cause);
+            }
+            let name = self.replica.partition.topic_partition();
+            let effect = format!("{name}: its only replica leads without comparing its end with the uploads");
+            self.tiering
+                .warnings
+                .tell(&effect, &format!("{cause}; that is harmless unless its disk is from a snapshot, and then stop it at once"));
+            return Ok(false);
+        }
+        let end = self.history.log_end_offset;
+        let own_epoch = self.log.epoch_of(end - 1);
+        let (last, deleted_below) = self.view(|view| (view.inheritance(leader_epoch, &[]), view.list.deleted_below()))?;
+        let goes_on = |last: &SegmentMetadata| last.end_offset >= end && last.leader_epochs.last().map(|it| it.0) >= own_epoch;
+        let is_short = deleted_below > end || last.is_some_and(|(_, last)| goes_on(&last));
+        if is_short {
+            let log = Arc::clone(&self.log);
+            self.tiering.limits.on_disk(move || log.set_lost_end(true).map_err(text)).await?;
+        }
+        Ok(is_short)
+    }
+
+    /// Returns the whole segments that the list does not have as finished, and the stored log starts.
+    async fn search_store(&self) -> Result<(Vec<SegmentMetadata>, LogStarts), String> {
+        let tiering = self.tiering;
+        let listings = async {
+            let _turn = tiering.limits.searches.turn(SEARCHES).await;
+            tiering.create_store_if_unused().await.map_err(advice)?;
+            let listed = self.list_store().await.map_err(advice)?;
+            // The wrong bucket would look like an empty one. That error has its own advice.
+            tiering.check_store(false).await?;
+            Ok::<_, String>((listed, tiering.log_starts(&self.replica.partition).await.map_err(advice)?))
+        };
+        // A partition with very many objects gets its time in the end.
+        let failures = self.memory.failures.get(&Step::Inherit).map_or(0, |failure| failure.count);
+        let patience = LIST_PATIENCE * (1 << failures.saturating_sub(QUIET_FAILURES).min(6));
+        let (mut listed, starts) = timeout(patience, listings).await.map_err(|_| advice("the store does not answer"))??;
+        self.view(|view| listed.retain(|it| it.is_whole && matches!(view.list.state(it.id), None | Some(SegmentState::CopyStarted))))?;
+        if listed.is_empty() {
+            return Ok((Vec::new(), starts));
+        }
+        let _turn = tiering.limits.searches.turn(SEARCHES).await;
+        let (unlisted, unreadable) = self.read_manifests(&listed).await;
+        unreadable.map_or(Ok((unlisted, starts)), |error| Err(advice(error)))
+    }
+
+    async fn inheritance(&self, leader_epoch: i32, unlisted: &[SegmentMetadata], starts: &LogStarts) -> Result<Inheritance, String> {
+        let (tiering, history, name) = (self.tiering, &self.history, self.replica.partition.topic_partition());
+        if let Some(later) = unlisted.iter().find(|it| it.leader_epochs.last().is_some_and(|&(epoch, _)| epoch >= leader_epoch)) {
+            return Err(format!(
+                "the store has offset {} from a leader that the controller does not know yet; if that was set back, use ottla restore",
+                later.end_offset
+            ));
+        }
+        let list = self.view(|view| view.list.with_stored(unlisted))?;
+        let (view, has_records) = (view(&list, history), history.log_start_offset < history.log_end_offset);
+        if let Some((first, segment)) = view.inheritance(leader_epoch, &[]).filter(|(_, last)| !starts.have_replaced(last)) {
+            let _turn = tiering.limits.searches.turn(SEARCHES).await;
+            let end = tiering.tier.download_end(&segment).await.map_err(advice)?;
+            let epochs = end.epochs().map_err(advice)?;
+            // A list that lacks old segments must not raise the start of a log that knows it.
+            let start = if has_records { history.log_start_offset } else { first };
+            let start = epochs.first().map_or(start, |&(_, known)| start.max(known)).max(starts.of(&epochs));
+            if start < end.next_offset && self.is_contained_up_to(view, &segment, &epochs, start).await.map_err(advice)? {
+                tracing::warn!(
+                    "{name}: this replica was elected without its last records, so it continues after the offsets {start} to {} in the \
+                     store; any later records are lost",
+                    segment.end_offset
+                );
+                let markers = self.markers_after(&segment, leader_epoch).await.map_err(advice)?;
+                return Ok(Inheritance { log_start_offset: start, end: Some((end, markers)) });
+            }
+            if start >= end.next_offset.max(history.log_end_offset) {
+                return Ok(self.without_records(start));
+            }
+        }
+        // A leader that runs Apache Kafka leaves only its deletions.
+        let deleted_below = if has_records { 0 } else { list.deleted_below() };
+        Ok(self.without_records(starts.of(&history.epochs).max(deleted_below)))
+    }
+
+    fn without_records(&self, log_start_offset: i64) -> Inheritance {
+        if log_start_offset > self.history.log_end_offset {
+            tracing::warn!(
+                "{}: this replica was elected without its last records, and those before offset {log_start_offset} were deleted, so it \
+                 continues there; any later records are lost",
+                self.replica.partition.topic_partition()
+            );
+        }
+        Inheritance { log_start_offset, end: None }
+    }
+
+    /// Returns markers for the transactions that are open at the end of a segment. Their coordinators have
+    /// ended them before the upload, and send no marker again. A producer's next marker would decide in
+    /// place of the lost one.
+    async fn markers_after(&self, segment: &SegmentMetadata, leader_epoch: i32) -> Result<Vec<u8>, String> {
+        let (open, mut markers) = (self.tiering.storage().open_after(segment).await.map_err(text)?, Vec::new());
+        for (offset, txn) in (segment.end_offset + 1..).zip(open) {
+            markers.extend_from_slice(&txn.marker(offset, leader_epoch, self.tiering.clock.now_ms()).map_err(text)?);
+            let outcome = match txn.is_aborted {
+                Some(true) => "stays aborted",
+                Some(false) => "stays committed, but may lack its last records",
+                None => "is aborted, because the store does not say how it ended",
+            };
+            let (name, id, first) = (self.replica.partition.topic_partition(), txn.producer_id, txn.first_offset);
+            tracing::warn!("{name}: the transaction of producer {id} at offset {first} {outcome}");
+        }
+        Ok(markers)
+    }
+
+    /// Returns whether the history that ends with `last` and has `epochs` continues this log, and so can
+    /// replace it from `start` on. Fails if it does, but the store lacks records that only this disk has.
+    async fn is_contained_up_to(&self, view: View<'_>, last: &SegmentMetadata, epochs: &[(i32, i64)], start: i64) -> Result<bool, String> {
+        let (first, end) = (view.local_log_start_offset.max(start), view.log_end_offset);
+        if first >= end {
+            return Ok(last.end_offset + 1 >= end);
+        }
+        let last_epoch = epochs.iter().rfind(|(_, start)| *start < end).map(|(epoch, _)| *epoch);
+        if last.end_offset < end || self.log.epoch_of(end - 1) != last_epoch {
+            return Ok(false);
+        }
+        let first = View { log_start_offset: first, local_log_start_offset: end, ..view }.proven_log_start_offset().unwrap_or(first);
+        let lack = || format!("the store has offsets up to {}, but lacks some from {first} to {}", last.end_offset, end - 1);
+        let spans = view.covering(first..end).ok_or_else(lack)?;
+        self.tiering.confirm(&spans).await.1.map_err(text).map(|()| true)
+    }
+}

@@ -1,0 +1,224 @@
+//! The leader's retention over both tiers: it raises the log start, and later deletes what the log no
+//! longer needs. Source: `RLMExpirationTask`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_tiered_storage::SegmentMetadata;
+use ottla_tiered_storage::backup::plan::is_restored;
+use ottla_tiered_storage::list::{Garbage, Retention};
+use ottla_tiered_storage::records::SegmentState;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
+
+use super::{Round, SEARCHES, Step};
+use crate::{AT_ONCE, text};
+
+impl Round<'_> {
+    pub(super) async fn expire(&mut self) -> Result<(), String> {
+        if self.start_by_retention().await? > self.history.log_start_offset {
+            // The retention may have been raised while this broker was paused.
+            self.tiering.catch_up_with_controller().await?;
+            let offset = self.start_by_retention().await?;
+            // Retention frees the disk, so it goes on while the store fails. Then that step tries again.
+            let is_failing = self.memory.failures.contains_key(&Step::Start);
+            if offset > self.history.log_start_offset && (is_failing || self.store_log_start(offset).await.is_err()) {
+                self.again_in(0);
+            }
+            self.raise_log_start(offset, "retention").await?;
+        }
+        Ok(())
+    }
+
+    async fn start_by_retention(&mut self) -> Result<i64, String> {
+        let config = self.log.config();
+        if !config.cleanup_policy.delete {
+            if config.cleanup_policy.compact {
+                return Err("the brokers' default cleanup.policy is compact, which tiering forbids; set delete on the topic".to_owned());
+            }
+            return Ok(self.history.log_start_offset);
+        }
+        if config.retention_bytes >= 0 {
+            self.list_local_segments().await?;
+        }
+        let local: Vec<(i64, u64)> = self.local.iter().map(|segment| (segment.base_offset, segment.size_bytes)).collect();
+        let (retention, now_ms) = (Retention { ms: config.retention_ms, bytes: config.retention_bytes }, self.tiering.clock.now_ms());
+        let expiry = self.view(|view| view.expiry(retention, &local, now_ms))?;
+        if let Some(next_ms) = expiry.next_ms {
+            self.again_in(next_ms.abs_diff(now_ms));
+        }
+        Ok(expiry.log_start_offset.min(self.history.last_stable_offset))
+    }
+
+    pub(super) async fn raise_log_start(&mut self, offset: i64, reason: &str) -> Result<(), String> {
+        let Some(leader_epoch) = self.role.leader_epoch.filter(|_| offset > self.history.log_start_offset) else { return Ok(()) };
+        let partition = Arc::clone(&self.replica.partition);
+        self.tiering.limits.on_disk(move || partition.expire_before(leader_epoch, offset).map_err(|code| text(code.message()))).await?;
+        tracing::info!("{}: the log now starts at offset {offset}, because of {reason}", self.replica.partition.topic_partition());
+        self.look()
+    }
+
+    /// Deletes some of the listed segments that are needless and past their grace time.
+    pub(super) async fn delete(&mut self) -> Result<(), String> {
+        let garbage = self.garbage()?;
+        let mut ids = self.past_grace_time(&garbage)?;
+        let is_listed = |id: &Uuid| self.view(|view| view.list.state(*id).is_some()) != Ok(false);
+        let [abandoned, missing]: [Vec<Uuid>; 2] =
+            [&self.memory.abandoned, &self.memory.missing].map(|ids| ids.iter().copied().filter(is_listed).collect());
+        (self.memory.abandoned, self.memory.missing) = (abandoned, missing);
+        // Another leader may have found an abandoned upload whole, and listed it.
+        let is_unfinished = |id: &Uuid| self.view(|view| view.list.state(*id)) == Ok(Some(SegmentState::CopyStarted));
+        ids.extend(self.memory.abandoned.iter().copied().filter(is_unfinished));
+        for id in self.memory.missing.clone() {
+            if let Some(segment) = self.view(|view| view.list.segment(id))?
+                && self.is_replaced(&segment).await?
+            {
+                ids.push(id);
+            }
+        }
+        let mut segments: Vec<SegmentMetadata> =
+            self.view(|view| ids.iter().take(AT_ONCE).filter_map(|id| view.list.segment(*id)).collect())?;
+        segments.shared_sort_by_key(|segment| (segment.end_offset, segment.id));
+        segments.dedup_by_key(|segment| segment.id);
+        if segments.is_empty() {
+            return Ok(());
+        }
+        let start = self.history.log_start_offset;
+        let passed = segments.partition_point(|segment| segment.end_offset < start);
+        if passed > 0 && self.role.is_tiered {
+            // Without its segments, nothing else in the store says how far the log has come.
+            self.store_log_start(start).await?;
+        } else if passed > 0 {
+            segments.truncate(passed);
+        } else {
+            self.check_none_drains().await?;
+        }
+        self.plan_sweep();
+        self.tiering.delete(&segments, &|| self.has_role()).await
+    }
+
+    /// After tiering was switched off, fails while another replica needs the store for records of this
+    /// log. One that is out of sync counts too, because it joins the ISR before it has them.
+    async fn check_none_drains(&self) -> Result<(), String> {
+        let (tiering, partition) = (self.tiering, &self.replica.partition);
+        let replicas = if self.role.is_tiered { Vec::new() } else { partition.registration().replicas.clone() };
+        for id in replicas.into_iter().filter(|id| *id != tiering.broker_id()) {
+            let offsets = tiering.replicas.offsets_on(id, partition.topic_partition()).await;
+            if offsets.map_err(|problem| format!("another replica may still need them, and {problem}"))?.relies_on_store {
+                return Err(format!("broker {id} needs them until it has copied their records"));
+            }
+        }
+        Ok(())
+    }
+
+    fn garbage(&self) -> Result<Vec<Garbage>, String> {
+        // Without its old epochs the log cannot tell its own segments from those of another history.
+        let Some(leader_epoch) = self.role.leader_epoch.filter(|_| self.history.is_complete()) else { return Ok(Vec::new()) };
+        let garbage = self.trusted(|view| view.garbage(leader_epoch, self.role.is_tiered))?;
+        let mut status = self.replica.status.lock();
+        (status.delete_lag_segments, status.delete_lag_bytes) = (garbage.len() as u64, garbage.iter().map(|it| it.size_bytes).sum());
+        Ok(garbage)
+    }
+
+    /// A segment's grace time begins when all replicas in sync know that the log starts after it.
+    fn past_grace_time(&mut self, garbage: &[Garbage]) -> Result<Vec<Uuid>, String> {
+        let known_start = self.replica.partition.isr_log_start_offset().map_err(|code| code.message())?;
+        let (delay_ms, now_ms) = (self.tiering.setting("remote.log.delete.delay.ms"), self.now_ms());
+        let (mut since_ms, mut due) = (BTreeMap::new(), Vec::new());
+        for segment in garbage {
+            if known_start < self.history.log_start_offset.min(segment.end_offset + 1) {
+                self.again_in(self.tiering.interval().as_millis() as u64);
+                continue;
+            }
+            let since = self.memory.needless_since_ms.get(&segment.id).copied().unwrap_or(now_ms);
+            since_ms.insert(segment.id, since);
+            if segment.state == SegmentState::DeleteStarted || self.is_due(since.saturating_add(delay_ms)) {
+                due.push(segment.id);
+            }
+        }
+        self.memory.needless_since_ms = since_ms;
+        Ok(due)
+    }
+
+    /// Returns whether the store has all that the log needs of a segment in other segments.
+    async fn is_replaced(&self, segment: &SegmentMetadata) -> Result<bool, String> {
+        let known_start = self.replica.partition.isr_log_start_offset().map_err(|code| code.message())?;
+        let is_known = known_start >= self.history.log_start_offset.min(segment.end_offset + 1);
+        let Some(others) = self.trusted(|view| view.replacements(segment))?.filter(|_| is_known) else { return Ok(false) };
+        Ok(self.tiering.confirm(&others).await.1.is_ok())
+    }
+
+    /// A list that has lost records can name a segment which another leader has swept, and lack the one
+    /// that took its place. The first then counts as a hole, which the second fills.
+    async fn note_missing_replacement(&mut self, unlisted: &SegmentMetadata) -> Result<(), String> {
+        let spans = self.trusted(|view| view.replacements(unlisted))?.unwrap_or_default();
+        if let (found, Err(ottla_tiered_storage::RemoteError::Missing { .. })) = self.tiering.confirm(&spans).await {
+            self.memory.missing.push(spans[found].segment.id);
+            self.again_in(0);
+        }
+        Ok(())
+    }
+
+    async fn relist_if_foreign(&self, segment: &SegmentMetadata) -> Result<(), String> {
+        let Some(leader_epoch) = self.role.leader_epoch.filter(|_| self.history.is_complete()) else { return Ok(()) };
+        let events = self.trusted(|view| view.relisting(leader_epoch, segment))?;
+        self.tiering.write(events).await
+    }
+
+    /// Deletes objects that the list does not have, such as those that a deposed leader wrote late.
+    pub(super) async fn sweep(&mut self) -> Result<(), String> {
+        let (abandoned_uploads, had_segments) = self.view(|view| (view.list.abandoned_uploads(), !view.list.topic().is_empty()))?;
+        // A restored cluster lists no segment that had expired before.
+        let had_segments = had_segments || (self.history.log_start_offset > 0 && is_restored(&self.tiering.replicas.image()));
+        // The last leader may not have got to its sweep, and a list that was cut does not show what it lost.
+        if abandoned_uploads != self.memory.swept_uploads || (had_segments && self.memory.swept_as != Some(self.role)) {
+            self.plan_sweep();
+        }
+        let (tiering, Some(since_ms)) = (self.tiering, self.memory.unswept_since_ms) else { return Ok(()) };
+        if !self.is_due(since_ms.saturating_add(tiering.setting("remote.log.sweep.interval.ms"))) {
+            return Ok(());
+        }
+        let _turn = tiering.limits.searches.turn(SEARCHES).await;
+        // An upload is in the list before it is in the store, so the store is listed first.
+        let mut unlisted = self.list_store().await?;
+        self.catch_up().await?;
+        let has_holes = self.view(|view| {
+            unlisted.retain(|listed| view.list.state(listed.id).is_none());
+            !view.holes().is_empty()
+        })?;
+        let oldest_kept_ms = tiering.clock.now_ms().saturating_sub_unsigned(tiering.setting("remote.log.delete.delay.ms"));
+        let (mut leftovers, mut some_wait) = (Vec::new(), false);
+        for listed in unlisted {
+            if has_holes || listed.modified_ms > oldest_kept_ms {
+                some_wait = true;
+                continue;
+            }
+            let described = if listed.is_whole && self.role.is_tiered { Some(tiering.storage().describe(&listed).await) } else { None };
+            let is_leftover = match described {
+                Some(Ok(segment)) => {
+                    self.relist_if_foreign(&segment).await?;
+                    let is_replaced = self.is_replaced(&segment).await?;
+                    if !is_replaced {
+                        self.note_missing_replacement(&segment).await?;
+                    }
+                    is_replaced
+                }
+                Some(Err(ottla_tiered_storage::RemoteError::Unavailable(cause))) => return Err(cause),
+                Some(Err(_)) => listed.start_offset < self.history.log_start_offset,
+                None => true,
+            };
+            some_wait |= !is_leftover;
+            leftovers.extend(is_leftover.then_some(listed));
+        }
+        if !leftovers.is_empty() {
+            self.check_none_drains().await?;
+        }
+        tiering.delete_unlisted(&leftovers, &|| self.has_role()).await?;
+        // The last of those uploads may have been given up a moment ago, so one more sweep follows.
+        some_wait |= std::mem::replace(&mut self.memory.swept_uploads, abandoned_uploads) != abandoned_uploads;
+        self.memory.unswept_since_ms = some_wait.then(|| self.now_ms());
+        self.memory.swept_as = Some(self.role);
+        self.again_in(0);
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! Mends a list that lacks segments which have left the disk, from the manifests in the store. That is
+//! needed when `__remote_log_metadata` was lost or cut, and after a restore.
+//!
+//! Differs: Kafka raises the log start over what its list lacks.
+
+use std::sync::Arc;
+
+use ottla_server_common::side_by_side::side_by_side;
+use ottla_tiered_storage::records::SegmentState;
+use ottla_tiered_storage::{ListedSegment, RemoteError, SegmentMetadata};
+
+use super::{Round, SEARCHES};
+use crate::{AT_ONCE, text};
+
+impl Round<'_> {
+    pub(super) async fn mend(&mut self) -> Result<(), String> {
+        if self.trusted(|view| view.holes().is_empty())? {
+            return self.shed_gaps().await;
+        }
+        let (tiering, name) = (self.tiering, self.replica.partition.topic_partition());
+        let turn = tiering.limits.searches.turn(SEARCHES).await;
+        self.catch_up().await?;
+        let Some(last) = self.trusted(|view| view.holes().pop())? else { return Ok(()) };
+        let mut listed = self.list_store().await?;
+        listed.retain(|it| it.is_whole && it.start_offset < last.end);
+        self.view(|view| listed.retain(|it| view.list.state(it.id) != Some(SegmentState::CopyFinished)))?;
+        let (stored, unreadable) = self.read_manifests(&listed).await;
+        drop(turn);
+        let events = self.trusted(|view| view.mending(&stored))?;
+        let count = events.iter().filter(|event| event.state == SegmentState::CopyFinished).count();
+        tiering.write(events).await?;
+        if count > 0 {
+            tracing::info!("{name}: added {count} segments of the store to the list of remote segments");
+            self.plan_sweep();
+        }
+        self.look()?;
+        if let Some(offset) = self.view(|view| view.proven_log_start_offset())?.filter(|_| unreadable.is_none()) {
+            tiering.check_store(false).await?;
+            self.raise_log_start(offset, "an earlier leader's deletion").await?;
+        }
+        let Some(hole) = self.trusted(|view| view.holes().pop())? else { return Ok(()) };
+        if !self.history.is_complete() && self.view(|view| view.list.segments().any(|it| hole.contains(&it.end_offset)))? {
+            return Err("the log has lost its old leader epochs, and has not got them back from the store yet".to_owned());
+        }
+        let (first, end, store) = (hole.start, hole.end, tiering.storage().bucket());
+        Err(unreadable.map(text).unwrap_or_else(|| {
+            format!(
+                "{store} lacks the offsets {first} to {} of {name}; check the bucket and prefix, bring the objects back, or give up \
+                 all before offset {end} with kafka-delete-records",
+                end - 1
+            )
+        }))
+    }
+
+    /// Returns the segments whose manifests can be read, and the last failure.
+    pub(super) async fn read_manifests(&self, listed: &[ListedSegment]) -> (Vec<SegmentMetadata>, Option<RemoteError>) {
+        let tiering = self.tiering;
+        let (mut stored, mut unreadable) = (Vec::new(), None);
+        for some in listed.chunks(AT_ONCE) {
+            for result in side_by_side((0..some.len()).collect(), |at: usize| tiering.storage().describe(&some[at])).await {
+                match result {
+                    Ok(segment) => stored.push(segment),
+                    Err(error) => unreadable = Some(error),
+                }
+            }
+            if matches!(unreadable, Some(RemoteError::Unavailable(_))) {
+                break;
+            }
+        }
+        (stored, unreadable)
+    }
+
+    /// A local segment that was lost with its indexes looks like former compaction, so readers wait
+    /// there for this check. If the store has records in the gap, the disk gives up all before them.
+    async fn shed_gaps(&mut self) -> Result<(), String> {
+        if !self.log.has_unchecked_gaps() || self.highest_remote_offset < self.history.local_log_start_offset {
+            self.log.note_checked_gaps();
+            return Ok(());
+        }
+        let (tiering, log) = (self.tiering, Arc::clone(&self.log));
+        let mut gaps = tiering.limits.on_disk(move || log.unexplained_gaps().map_err(text)).await?;
+        while let Some(std::ops::Range { start, end }) = gaps.pop() {
+            let spans = self.trusted(|view| view.covering(self.history.local_log_start_offset..end))?.unwrap_or_default();
+            let Some(at) = spans.iter().position(|span| span.end_offset >= start) else { continue };
+            let stored = tiering.storage().read(&spans[at].segment, start, end, 1, true).await.map_err(text)?;
+            if stored.is_some_and(|batches| !batches.records.is_empty()) {
+                tiering.check_store(false).await?;
+                tiering.confirm(&spans).await.1.map_err(text)?;
+                let log = Arc::clone(&self.log);
+                tiering.limits.on_disk(move || log.shed_before(end).map_err(text)).await?;
+                let name = self.replica.partition.topic_partition();
+                tracing::error!("{name}: the disk lacks the offsets {start} to {}; from now on readers get them from the store", end - 1);
+                break;
+            }
+        }
+        self.log.note_checked_gaps();
+        self.look()
+    }
+
+    pub(super) async fn list_store(&self) -> Result<Vec<ListedSegment>, String> {
+        let (partition, name) = (&self.replica.partition, self.replica.partition.topic_partition());
+        self.tiering.storage().list_partition(&name.topic, partition.topic_id(), name.partition).await.map_err(text)
+    }
+}

@@ -1,0 +1,82 @@
+//! What tiering tells operators: figures for metrics and `ottla health`, and warnings in the log.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::sync::Mutex;
+use tokio::time::Instant;
+
+/// Fewer failures in a row are usual when a leader changes.
+pub(super) const QUIET_FAILURES: u32 = 3;
+const REMINDER: Duration = Duration::from_secs(60);
+const MAX_CAUSES: usize = 20;
+
+pub struct Status {
+    /// Why the whole broker cannot use the store or the list of segments.
+    pub problem: Option<String>,
+    pub partitions: Vec<PartitionStatus>,
+    pub topics: BTreeMap<String, TopicCounters>,
+}
+
+#[derive(Clone)]
+pub struct PartitionStatus {
+    pub topic_partition: TopicPartition,
+    pub is_leader: bool,
+    /// Whether the list of its segments is loaded.
+    pub is_ready: bool,
+    pub remote_bytes: u64,
+    pub remote_segments: u64,
+    pub copy_lag_bytes: u64,
+    pub copy_lag_segments: u64,
+    /// Since when a closed segment is due while no upload has finished.
+    pub copy_due_since_ms: Option<i64>,
+    pub delete_lag_bytes: u64,
+    pub delete_lag_segments: u64,
+    pub problem: Option<String>,
+}
+
+impl PartitionStatus {
+    pub(super) fn new(topic_partition: TopicPartition) -> PartitionStatus {
+        PartitionStatus {
+            topic_partition,
+            is_leader: false,
+            is_ready: false,
+            remote_bytes: 0,
+            remote_segments: 0,
+            copy_lag_bytes: 0,
+            copy_lag_segments: 0,
+            copy_due_since_ms: None,
+            delete_lag_bytes: 0,
+            delete_lag_segments: 0,
+            problem: None,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct TopicCounters {
+    pub copy_requests: u64,
+    pub copy_bytes: u64,
+    pub copy_errors: u64,
+    pub copy_throttle_ms: u64,
+    pub delete_requests: u64,
+    pub delete_errors: u64,
+    pub rebuild_requests: u64,
+    pub rebuild_errors: u64,
+}
+
+/// Logs each cause once a minute, because thousands of partitions may fail for it.
+#[derive(Default)]
+pub(super) struct Warnings(Mutex<BTreeMap<String, Instant>>);
+
+impl Warnings {
+    pub(super) fn tell(&self, effect: &str, cause: &str) {
+        let mut told = self.0.lock();
+        told.retain(|_, at| at.elapsed() < REMINDER);
+        if told.len() < MAX_CAUSES && !told.contains_key(cause) {
+            told.insert(cause.to_owned(), Instant::now());
+            tracing::warn!("{effect}: {cause}");
+        }
+    }
+}

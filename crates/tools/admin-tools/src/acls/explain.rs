@@ -1,0 +1,254 @@
+//! `kafka-acls --explain` says whether the ACLs allow an operation, which one decides, which ones
+//! nearly match, and which commands would allow it.
+//!
+//! It applies the brokers' own rule to the ACLs that they list. Brokers do not show `super.users`
+//! and `allow.everyone.if.no.acl.found`, so the answer says where these would change it.
+
+use std::io::{self, Write};
+use std::net::IpAddr;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::output::{Format, Tone, paint, print_json, printable};
+use ottla_cli::session::Session;
+use ottla_client::admin::{AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern};
+use ottla_client::internal::matches_networks;
+use ottla_security::acl::{Acl, Authorizer, Decision, Resource, WILDCARD, host_text};
+use ottla_security::internal::why_network_is_inert;
+use ottla_security::principal::Principal;
+use ottla_wire::common::inert::shell_word;
+use ottla_wire::common::suggest;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
+use ottla_wire::protocol::acls::AclPermissionType::{Allow, Deny};
+use ottla_wire::protocol::acls::{AclOperation, PatternType};
+use serde_json::{Value, json};
+
+use super::entries;
+use super::options::in_pascal_case;
+
+/// Asks whether a principal may do one thing.
+pub(super) struct Question {
+    principal: Principal,
+    /// The client's address. With `*` only the ACLs for all hosts count.
+    host: String,
+    operation: AclOperation,
+    pattern: ResourcePattern,
+}
+
+/// Returns a question for each combination of the principals, resources and operations.
+pub(super) fn questions(options: &Options) -> anyhow::Result<Vec<Question>> {
+    let host = match options.value("host")? {
+        None => WILDCARD.to_owned(),
+        Some(text) => host_text(text.parse().map_err(|_| Usage(format!("--host takes the client's IP address, not '{text}'")))?),
+    };
+    let mut questions = Vec::new();
+    for (pattern, entries) in entries::entries(options)? {
+        for entry in entries {
+            let Some(principal) = Principal::parse(&entry.principal) else { continue };
+            let operations = if entry.operation == AclOperation::All { pattern.resource_type.operations() } else { &[entry.operation] };
+            let question = |&operation| Question { principal: principal.clone(), host: host.clone(), operation, pattern: pattern.clone() };
+            questions.extend(operations.iter().map(question));
+        }
+    }
+    if questions.is_empty() {
+        return Err(Usage::new("--explain needs a --principal, as in User:alice").into());
+    }
+    Ok(questions)
+}
+
+impl Question {
+    fn resource(&self) -> Resource<'_> {
+        Resource { resource_type: self.pattern.resource_type, name: &self.pattern.name }
+    }
+
+    /// Returns whether the resource, the principal, the host and the operation of an ACL fit.
+    fn fits(&self, authorizer: &Authorizer, acl: &Acl) -> [bool; 4] {
+        [acl.is_about(self.resource()), acl.is_for(&self.principal), authorizer.matches_host(acl, &self.host), acl.covers(self.operation)]
+    }
+
+    /// Returns the narrowest ACL that allows what is asked.
+    fn acl(&self) -> Acl {
+        let (principal, host) = (self.principal.to_string(), self.host.clone());
+        let entry = AccessControlEntry { principal, host, operation: self.operation, permission_type: Allow };
+        acl_of(AclBinding { pattern: self.pattern.clone(), entry })
+    }
+
+    /// Returns why an ACL does not apply, if its author may have expected that it does.
+    fn near_miss(&self, authorizer: &Authorizer, acl: &Acl) -> Option<String> {
+        match self.fits(authorizer, acl) {
+            [false, true, true, true] if acl.resource_type == self.pattern.resource_type => other_name(acl, &self.pattern.name),
+            [true, false, true, true] => other_principal(&acl.principal, &self.principal.to_string()),
+            [true, true, false, true] => Some(match acl.host.parse::<IpAddr>().map(host_text) {
+                Err(_) if acl.host.contains('/') => why_network_is_inert(&acl.host, authorizer.matches_networks())
+                    .unwrap_or_else(|| format!("it applies only with a --host in {}", acl.host)),
+                Err(_) => "a host must be an IP address, a network or *, not a name".to_owned(),
+                Ok(address) if address != acl.host => format!("the address must be written {address}"),
+                Ok(address) => format!("it applies only with --host {address}"),
+            }),
+            [true, true, true, false] => Some(format!("{} does not include {}", acl.operation, self.operation)),
+            _ => None,
+        }
+    }
+}
+
+fn other_name(acl: &Acl, name: &str) -> Option<String> {
+    let written = acl.resource_name.as_str();
+    let stem = written.strip_suffix('*').map(|stem| if name.starts_with(stem) { stem } else { stem.trim_end_matches('.') });
+    match stem {
+        Some("") => Some("only LITERAL * matches all names".to_owned()),
+        Some(stem) if name.starts_with(stem) => Some(format!("* is not a wildcard inside a name: did you mean PREFIXED {stem}?")),
+        _ if name.starts_with(written) => Some("LITERAL matches only the whole name: did you mean PREFIXED?".to_owned()),
+        _ => is_similar(written, name).then(|| "the name is spelt differently".to_owned()),
+    }
+}
+
+fn other_principal(written: &str, principal: &str) -> Option<String> {
+    if written.strip_suffix('*').is_some_and(|stem| principal.starts_with(stem)) {
+        return Some("User:* is the only wildcard for principals".to_owned());
+    }
+    let name = |principal: &str| principal.split_once(':').unwrap_or_default().1.replace(", ", ",");
+    is_similar(&name(written), &name(principal)).then(|| "the principal is spelt differently".to_owned())
+}
+
+fn is_similar(one: &str, other: &str) -> bool {
+    one.eq_ignore_ascii_case(other) || suggest::closest(one, [other]).is_some()
+}
+
+struct Answer<'a> {
+    question: &'a Question,
+    decision: Decision<'a>,
+    resource_has_acls: bool,
+    /// The ACLs that would decide otherwise but for one detail, each with that detail.
+    near_misses: Vec<(&'a Acl, String)>,
+    /// The commands that together allow the operation.
+    commands: Vec<String>,
+}
+
+impl<'a> Answer<'a> {
+    fn new(question: &'a Question, authorizer: &'a Authorizer, acls: &'a [Acl], program: &str) -> Answer<'a> {
+        let decision = authorizer.decide(&question.principal, &question.host, question.operation, question.resource());
+        let opposing = acls.iter().filter(|acl| (acl.permission_type == Allow) != decision.is_allowed());
+        let matching =
+            |permission| acls.iter().filter(move |acl| acl.permission_type == permission && question.fits(authorizer, acl) == [true; 4]);
+        let mut commands: Vec<String> = matching(Deny).map(|acl| format!("{program} --remove {}", arguments(acl))).collect();
+        if matching(Allow).next().is_none() {
+            commands.push(format!("{program} --add {}", arguments(&question.acl())));
+        }
+        Answer {
+            question,
+            decision,
+            resource_has_acls: acls.iter().any(|acl| acl.is_about(question.resource())),
+            near_misses: opposing.filter_map(|acl| Some((acl, question.near_miss(authorizer, acl)?))).collect(),
+            commands,
+        }
+    }
+
+    fn print(&self, out: &mut dyn Write, color: bool) -> io::Result<()> {
+        let Question { principal, host, operation, pattern: ResourcePattern { resource_type, name, .. } } = self.question;
+        let verdict = if self.decision.is_allowed() { paint("may", Tone::Good, color) } else { paint("may not", Tone::Bad, color) };
+        let what = printable(&format!("{operation} {resource_type} {name}{}", from(host)));
+        writeln!(out, "{} {verdict} {what}", printable(&principal.to_string()))?;
+        match self.decision {
+            Decision::MatchingAcl(acl) => writeln!(out, "  because:  {}", acl_text(acl))?,
+            _ if self.resource_has_acls => writeln!(out, "  because:  no ACL allows it")?,
+            _ => writeln!(out, "  because:  the resource has no ACL (brokers with allow.everyone.if.no.acl.found=true allow it)")?,
+        }
+        for (acl, reason) in &self.near_misses {
+            writeln!(out, "  nearly:   {}\n            {}", acl_text(acl), printable(reason))?;
+        }
+        self.commands.iter().try_for_each(|command| writeln!(out, "  to allow: {command}"))
+    }
+
+    fn json(&self) -> Value {
+        let Question { principal, host, operation, pattern } = self.question;
+        let decided_by = if let Decision::MatchingAcl(acl) = self.decision { acl_json(acl) } else { Value::Null };
+        let near_misses: Vec<Value> =
+            self.near_misses.iter().map(|(acl, reason)| json!({"acl": acl_json(acl), "reason": reason})).collect();
+        json!({
+            "principal": principal.to_string(), "host": host, "operation": operation.name(),
+            "resourceType": pattern.resource_type.name(), "name": pattern.name,
+            "allowed": self.decision.is_allowed(), "decidedBy": decided_by, "resourceHasAcls": self.resource_has_acls,
+            "nearMisses": near_misses, "commands": self.commands,
+        })
+    }
+}
+
+pub(super) async fn explain(session: &mut Session, options: &Options, admin: &Admin, questions: &[Question]) -> anyhow::Result<Exit> {
+    let bindings = session.with_progress("Listing ACLs", admin.describe_acls(&AclBindingFilter::ANY)).await?;
+    let has_networks = matches_networks(admin, &bindings).await?;
+    let (acls, authorizer) = authorizer_of(bindings, has_networks);
+    let connection = options.occurrences(&["bootstrap-server", "bootstrap-controller", "command-config", "profile"]);
+    let program =
+        connection.iter().fold(session.program().to_owned(), |line, (flag, value)| format!("{line} --{flag} {}", shell_word(value)));
+    let answers: Vec<Answer<'_>> = questions.iter().map(|question| Answer::new(question, &authorizer, &acls, &program)).collect();
+    if session.format() == Format::Json {
+        print_json(session, &answers.iter().map(Answer::json).collect::<Vec<_>>())?;
+        return Ok(Exit::SUCCESS);
+    }
+    let color = session.color();
+    answers.iter().try_for_each(|answer| answer.print(&mut session.out, color))?;
+    if answers.iter().any(|answer| !answer.decision.is_allowed()) {
+        writeln!(session.out, "Principals in the brokers' super.users may do everything.")?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+fn authorizer_of(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>, Authorizer) {
+    let mut acls: Vec<Acl> = bindings.into_iter().map(acl_of).collect();
+    acls.shared_sort();
+    let mut authorizer = Authorizer::default();
+    authorizer.set_matches_networks(has_networks);
+    for (id, acl) in (0..).zip(&acls) {
+        authorizer.insert(Uuid::from_u128(id), acl.clone());
+    }
+    (acls, authorizer)
+}
+
+/// Returns what `--output json` prints about the access that `asked` would allow. `program` begins
+/// the commands.
+pub fn answer(bindings: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> Result<Value, Usage> {
+    let AclBinding { pattern, entry: AccessControlEntry { principal, host, operation, .. } } = asked;
+    let principal = Principal::parse(&principal).ok_or_else(|| Usage::new("use the format User:alice"))?;
+    let host = match host.as_str() {
+        WILDCARD => host,
+        text => host_text(text.parse().map_err(|_| Usage::new("the host is the client's IP address"))?),
+    };
+    let (acls, authorizer) = authorizer_of(bindings, has_networks);
+    Ok(Answer::new(&Question { principal, host, operation, pattern }, &authorizer, &acls, program).json())
+}
+
+pub fn acl_of(AclBinding { pattern, entry }: AclBinding) -> Acl {
+    let ResourcePattern { resource_type, name: resource_name, pattern_type } = pattern;
+    let AccessControlEntry { principal, host, operation, permission_type } = entry;
+    Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type }
+}
+
+fn acl_json(acl: &Acl) -> Value {
+    let Acl { resource_type, resource_name: name, pattern_type, principal, host, operation, permission_type } = acl.clone();
+    let entry = AccessControlEntry { principal, host, operation, permission_type };
+    super::entry_json(&ResourcePattern { resource_type, name, pattern_type }, &entry, &[])
+}
+
+fn acl_text(acl: &Acl) -> String {
+    let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type } = acl;
+    printable(&format!("{permission_type} {principal} {operation} on {resource_type} {pattern_type} {resource_name}{}", from(host)))
+}
+
+fn from(host: &str) -> String {
+    if host == WILDCARD { String::new() } else { format!(" from {host}") }
+}
+
+/// Returns the arguments with which `--add` and `--remove` name exactly this ACL.
+pub fn arguments(acl: &Acl) -> String {
+    let side = acl.permission_type.name().to_lowercase();
+    let mut words = vec![format!("--{side}-principal {}", shell_word(&acl.principal))];
+    words.extend((acl.host != WILDCARD).then(|| format!("--{side}-host {}", shell_word(&acl.host))));
+    words.push(format!("--operation {}", in_pascal_case(acl.operation.name())));
+    words.push(match entries::RESOURCES.iter().find(|(_, resource_type)| *resource_type == acl.resource_type) {
+        Some((flag, _)) => format!("--{flag} {}", shell_word(&acl.resource_name)),
+        None => "--cluster".to_owned(),
+    });
+    words.extend((acl.pattern_type == PatternType::Prefixed).then(|| "--resource-pattern-type prefixed".to_owned()));
+    words.join(" ")
+}

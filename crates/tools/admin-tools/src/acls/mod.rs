@@ -1,0 +1,399 @@
+//! `kafka-acls` lists, adds and removes the rules that say who may do what with which resource.
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: errors go to standard error, and all
+//! output is sorted. Beyond Kafka: `--explain`, `--dry-run`, and a list of the entries that a
+//! removal will remove. Source: `org.apache.kafka.tools.AclCommand`.
+
+mod entries;
+pub mod explain;
+mod options;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+
+use ottla_cli::args::Options;
+use ottla_cli::connect;
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
+use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, print_json, printable, text};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_client::ClientError;
+use ottla_client::admin::{AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern};
+use ottla_client::internal::matches_networks;
+use ottla_security::internal::why_network_is_inert;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::acls::{AclPermissionType, PatternType};
+use ottla_wire::protocol::error_code::ErrorCode;
+use serde_json::Value;
+
+use entries::Entries;
+use options::Action;
+
+pub use options::operation_names;
+
+pub const TOOL: Tool = Tool { name: "kafka-acls", parser: Parser::Jopt, command: options::command, run };
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let action = options::check(session, options)?;
+    match work(session, options, action) {
+        Err(error) if session.compat() && !is_broken_pipe(&error) && !is_usage_for_kafka(&error) => {
+            // Kafka's tool prints a stack trace after this line.
+            writeln!(session.out, "Error while executing ACL command: {}", one_line(&error))?;
+            Ok(Exit::FAILURE)
+        }
+        Err(error) => Err(explained(error)),
+        done => done,
+    }
+}
+
+/// Returns whether Kafka's tool prints its usage for this error. It does not for values that it
+/// parses only while it does its work.
+fn is_usage_for_kafka(error: &anyhow::Error) -> bool {
+    let found_late = |text: &str| text.starts_with("Cannot parse argument '") || text.starts_with("Found multiple arguments for option ");
+    error.downcast_ref::<Usage>().is_some_and(|usage| !found_late(&usage.0))
+}
+
+/// Adds an explanation to an error that is about the brokers' setup and not about this call.
+fn explained(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref::<ClientError>() {
+        Some(ClientError::Api(api)) if api.code == ErrorCode::SecurityDisabled => {
+            Failure::new(api.message()).with_code(api.code).advise("without one, all clients have full access").into()
+        }
+        _ => error,
+    }
+}
+
+fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Result<Exit> {
+    let dry_run = options.has("dry-run");
+    match action {
+        Action::List => {
+            let resources = entries::resources(options)?;
+            let principals = entries::principals(options, "principal")?;
+            connect::with_admin(session, options, "describeAcls", async |session, admin| {
+                list(session, admin, &resources, &principals).await
+            })
+        }
+        Action::Explain => {
+            let questions = explain::questions(options)?;
+            connect::with_admin(session, options, "describeAcls", async |session, admin| {
+                explain::explain(session, options, admin, &questions).await
+            })
+        }
+        Action::Add => {
+            let pattern_type = options::pattern_type(options)?;
+            if matches!(pattern_type, PatternType::Any | PatternType::Match) {
+                let text = format!("A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls.");
+                return Err(Usage(text).into());
+            }
+            let entries = entries::entries(options)?;
+            if entries.values().any(BTreeSet::is_empty) {
+                let text = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
+                return Err(Usage::new(text).into());
+            }
+            warn_of_types(session, &entries);
+            connect::with_admin(session, options, "describeAcls", async |session, admin| {
+                if !session.compat() {
+                    check_networks(session, options, admin, &entries).await?;
+                }
+                add(session, admin, &entries, dry_run).await
+            })
+        }
+        Action::Remove => {
+            let entries = entries::entries(options)?;
+            let force = options.has("force");
+            let has_own_flags = options.has("dry-run") || options.has("yes") || session.format() != Format::Plain;
+            let asks_as_kafka = session.compat() || (session.is_script_on_terminal() && session.has_console() && !has_own_flags);
+            connect::with_admin(session, options, "deleteAcls", async |session, admin| match asks_as_kafka {
+                true => remove_as_kafka(session, admin, &entries, force).await,
+                false => remove(session, admin, &entries, force, dry_run).await,
+            })
+        }
+    }
+}
+
+/// Warns about principals such as `user:alice`, which brokers accept although they match no user.
+fn warn_of_types(session: &mut Session, entries: &Entries) {
+    let principals: BTreeSet<&str> = entries.values().flatten().map(|entry| entry.principal.as_str()).collect_set();
+    for principal in principals.into_iter().filter(|_| !session.compat()).collect::<Vec<_>>() {
+        if let Some((kind, name)) = principal.split_once(':')
+            && kind != "User"
+            && kind.eq_ignore_ascii_case("user")
+        {
+            session.warn(format_args!("{principal} will not match any user: the type is case-sensitive, so use User:{name}"));
+        }
+    }
+}
+
+/// Warns about networks that brokers may accept although they match no client. `--host` of the
+/// short commands refuses them, as it refuses every host without effect.
+async fn check_networks(session: &mut Session, options: &Options, admin: &Admin, entries: &Entries) -> anyhow::Result<()> {
+    let refuses = options.is_short() && options.typed().iter().any(|word| word.split('=').next() == Some("--host"));
+    let mut acls = Vec::new();
+    for (pattern, entries) in entries {
+        acls.extend(entries.iter().map(|entry| AclBinding { pattern: pattern.clone(), entry: entry.clone() }));
+    }
+    let has_networks = matches_networks(admin, &acls).await?;
+    for reason in acls.iter().filter_map(|acl| why_network_is_inert(&acl.entry.host, has_networks)).collect_set() {
+        if refuses {
+            return Err(Usage(reason).into());
+        }
+        session.warn(reason);
+    }
+    Ok(())
+}
+
+/// Formats a resource as Java prints a `ResourcePattern`.
+fn resource_text(resource: &ResourcePattern) -> String {
+    let ResourcePattern { resource_type, name, pattern_type } = resource;
+    format!("ResourcePattern(resourceType={resource_type}, name={name}, patternType={pattern_type})")
+}
+
+/// Formats an entry as Java prints an `AccessControlEntry`.
+fn entry_text(entry: &AccessControlEntry) -> String {
+    let AccessControlEntry { principal, host, operation, permission_type } = entry;
+    format!("(principal={principal}, host={host}, operation={operation}, permissionType={permission_type})")
+}
+
+/// Formats the entries, each on its own line after a tab.
+fn lines<'a>(entries: impl IntoIterator<Item = &'a AccessControlEntry>) -> String {
+    entries.into_iter().map(|entry| format!("\t{}", entry_text(entry))).collect::<Vec<_>>().join("\n")
+}
+
+/// Formats a resource and its entries for a change. `shown` returns a line as the stream gets it.
+fn change_text<'a>(
+    resource: &ResourcePattern,
+    entries: impl IntoIterator<Item = &'a AccessControlEntry>,
+    shown: impl Fn(&str) -> String,
+) -> (String, String) {
+    let lines: Vec<String> = entries.into_iter().map(|entry| format!("\t{}", shown(&entry_text(entry)))).collect();
+    (shown(&resource_text(resource)), lines.join("\n"))
+}
+
+fn by_resource(bindings: impl IntoIterator<Item = AclBinding>) -> Entries {
+    let mut entries = Entries::new();
+    for AclBinding { pattern, entry } in bindings {
+        entries.entry(pattern).or_default().insert(entry);
+    }
+    entries
+}
+
+fn as_json(entries: &Entries, more: &[(&str, Value)]) -> Vec<Value> {
+    entries.iter().flat_map(|(resource, entries)| entries.iter().map(move |entry| entry_json(resource, entry, more))).collect()
+}
+
+fn entry_json(resource: &ResourcePattern, entry: &AccessControlEntry, more: &[(&str, Value)]) -> Value {
+    let mut object = serde_json::Map::new();
+    for (name, value) in [
+        ("resourceType", resource.resource_type.name()),
+        ("name", &resource.name),
+        ("patternType", resource.pattern_type.name()),
+        ("principal", &entry.principal),
+        ("host", &entry.host),
+        ("operation", entry.operation.name()),
+        ("permissionType", entry.permission_type.name()),
+    ] {
+        object.insert(name.to_owned(), value.into());
+    }
+    object.extend(more.iter().map(|(name, value)| (name.to_string(), value.clone())));
+    Value::Object(object)
+}
+
+fn table(entries: &Entries) -> Table {
+    let mut table = Table::new([
+        text("RESOURCE"),
+        text("NAME").cut(Cut::Middle),
+        text("PATTERN").optional(),
+        text("PRINCIPAL").cut(Cut::Middle),
+        text("HOST"),
+        text("OPERATION"),
+        text("PERMISSION"),
+    ]);
+    for (resource, entries) in entries {
+        for entry in entries {
+            let tone = if entry.permission_type == AclPermissionType::Deny { Tone::Bad } else { Tone::Good };
+            table.row([
+                resource.resource_type.into(),
+                resource.name.as_str().into(),
+                resource.pattern_type.into(),
+                entry.principal.as_str().into(),
+                entry.host.as_str().into(),
+                entry.operation.into(),
+                TableCell::toned(entry.permission_type, tone),
+            ]);
+        }
+    }
+    table
+}
+
+fn print_resources(out: &mut dyn Write, entries: &Entries) -> io::Result<()> {
+    for (resource, entries) in entries {
+        writeln!(out, "Current ACLs for resource `{}`:\n{}\n", resource_text(resource), lines(entries))?;
+    }
+    Ok(())
+}
+
+async fn list(
+    session: &mut Session,
+    admin: &Admin,
+    resources: &BTreeSet<ResourcePattern>,
+    principals: &BTreeSet<String>,
+) -> anyhow::Result<Exit> {
+    let mut filters: Vec<AclBindingFilter> = resources.iter().map(|resource| entries::filter(resource, None)).collect();
+    if filters.is_empty() {
+        filters.push(AclBindingFilter::ANY);
+    }
+    let mut bindings = Vec::new();
+    for filter in &filters {
+        bindings.extend(session.with_progress("Listing ACLs", admin.describe_acls(filter)).await?);
+    }
+    let of = |principal: &str| by_resource(bindings.iter().filter(|it| it.entry.principal == principal).cloned());
+    let wanted = || by_resource(bindings.iter().filter(|it| principals.is_empty() || principals.contains(&it.entry.principal)).cloned());
+    match session.format() {
+        Format::Json => print_json(session, &as_json(&wanted(), &[]))?,
+        Format::Table => {
+            let wanted = wanted();
+            if wanted.is_empty() {
+                session.warn("no matching ACLs");
+            } else {
+                table(&wanted).print(session)?;
+            }
+        }
+        Format::Plain if principals.is_empty() => print_resources(&mut session.out, &wanted())?,
+        Format::Plain => {
+            for principal in principals {
+                writeln!(session.out, "ACLs for principal `{principal}`")?;
+                print_resources(&mut session.out, &of(principal))?;
+            }
+        }
+    }
+    Ok(Exit::SUCCESS)
+}
+
+async fn add(session: &mut Session, admin: &Admin, entries: &Entries, dry_run: bool) -> anyhow::Result<Exit> {
+    let is_text = session.format() != Format::Json;
+    let mut added = Entries::new();
+    for (resource, entries) in entries {
+        let existing = session.with_progress("Listing ACLs", admin.describe_acls(&entries::filter(resource, None))).await?;
+        let mut missing = BTreeSet::new();
+        for entry in entries {
+            let binding = AclBinding { pattern: resource.clone(), entry: entry.clone() };
+            if !existing.contains(&binding) {
+                missing.insert(entry.clone());
+            } else if is_text {
+                let (pattern, entry) = (resource_text(resource), entry_text(entry));
+                writeln!(session.out, "Acl (pattern={pattern}, entry={entry}) already exists.")?;
+            }
+        }
+        if missing.is_empty() {
+            continue;
+        }
+        if is_text {
+            let begin = if dry_run { "Would add" } else { "Adding" };
+            let (resource, lines) = change_text(resource, &missing, |line| session.shown(line));
+            writeln!(session.out, "{begin} ACLs for resource `{resource}`: \n {lines}\n")?;
+        }
+        if !dry_run {
+            let new = missing.iter().map(|entry| AclBinding { pattern: resource.clone(), entry: entry.clone() });
+            let results = session.with_progress("Adding ACLs", admin.create_acls(&new.collect::<Vec<_>>())).await;
+            results.into_values().collect::<Result<(), ClientError>>()?;
+        }
+        added.insert(resource.clone(), missing);
+    }
+    if !is_text {
+        print_json(session, &as_json(&added, &[("change", "added".into()), ("dryRun", dry_run.into())]))?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Returns the filters for the entries to remove. A resource without entries gets a filter for all
+/// that it has.
+fn filters(entries: &Entries) -> BTreeMap<&ResourcePattern, Vec<AclBindingFilter>> {
+    let of = |resource: &ResourcePattern, entries: &BTreeSet<AccessControlEntry>| match entries.is_empty() {
+        true => vec![entries::filter(resource, None)],
+        false => entries.iter().map(|entry| entries::filter(resource, Some(entry))).collect(),
+    };
+    entries.iter().map(|(resource, entries)| (resource, of(resource, entries))).collect_map()
+}
+
+async fn remove(session: &mut Session, admin: &Admin, entries: &Entries, force: bool, dry_run: bool) -> anyhow::Result<Exit> {
+    let filters: Vec<AclBindingFilter> = filters(entries).into_values().flatten().collect();
+    if dry_run || !force {
+        let mut found = Vec::new();
+        for filter in &filters {
+            found.extend(session.with_progress("Listing ACLs", admin.describe_acls(filter)).await?);
+        }
+        let found = by_resource(found);
+        let count: usize = found.values().map(BTreeSet::len).sum();
+        if dry_run {
+            match session.format() {
+                Format::Json => print_json(session, &as_json(&found, &[("change", "removed".into()), ("dryRun", true.into())]))?,
+                _ if count == 0 => writeln!(session.out, "No ACL would be removed.")?,
+                _ => {
+                    for (resource, entries) in &found {
+                        let (resource, lines) = change_text(resource, entries, |line| session.shown(line));
+                        writeln!(session.out, "Would remove ACLs for resource `{resource}`: \n {lines}\n")?;
+                    }
+                }
+            }
+            return Ok(Exit::SUCCESS);
+        }
+        if count > 0 {
+            writeln!(session.err, "These ACLs will be removed ({count}):")?;
+            for (resource, entries) in &found {
+                let (resource, lines) = change_text(resource, entries, printable);
+                writeln!(session.err, "{resource}\n{lines}")?;
+            }
+            let question = if count == 1 { "Remove it?".to_owned() } else { format!("Remove these {count} ACLs?") };
+            if !session.confirm(&question, true)? {
+                return Ok(Exit::FAILURE);
+            }
+        }
+    }
+    let results = session.with_progress("Removing ACLs", admin.delete_acls(&filters)).await;
+    let removed: Vec<Vec<AclBinding>> = results.into_values().collect::<Result<_, ClientError>>()?;
+    let removed = by_resource(removed.into_iter().flatten());
+    match removed.values().map(BTreeSet::len).sum::<usize>() {
+        _ if session.format() == Format::Json => {
+            print_json(session, &as_json(&removed, &[("change", "removed".into()), ("dryRun", false.into())]))?;
+        }
+        // Kafka's tool prints nothing here, so a pipe gets nothing either.
+        _ if !session.terminals.stdout => {}
+        0 => writeln!(session.out, "There was no such ACL.")?,
+        1 => writeln!(session.out, "Removed 1 ACL.")?,
+        count => writeln!(session.out, "Removed {count} ACLs.")?,
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Removes entries as Kafka's tool does, which asks a question for each resource.
+async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &Entries, force: bool) -> anyhow::Result<Exit> {
+    for (resource, filters) in filters(entries) {
+        if !force {
+            let resource_text = resource_text(resource);
+            match &entries[resource] {
+                all if all.is_empty() => {
+                    writeln!(session.out, "Are you sure you want to delete all ACLs for resource filter `{resource_text}`? (y/n)")?;
+                }
+                some => writeln!(
+                    session.out,
+                    "Are you sure you want to remove ACLs: \n {}\n from resource filter `{resource_text}`? (y/n)",
+                    lines(some)
+                )?,
+            }
+            session.out.flush()?;
+            if !session.has_console() {
+                return Err(Failure::new(NO_CONSOLE).into());
+            }
+            let mut answer = String::new();
+            io::stdin().read_line(&mut answer)?;
+            if !answer.trim_end_matches(['\r', '\n']).eq_ignore_ascii_case("y") {
+                continue;
+            }
+        }
+        admin.delete_acls(&filters).await.into_values().collect::<Result<Vec<_>, ClientError>>()?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Java's message when the tool asks a question and there is no terminal.
+const NO_CONSOLE: &str = "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";

@@ -1,0 +1,239 @@
+//! `kafka-broker-api-versions` prints which requests each broker accepts, and in which versions.
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if a broker cannot be asked, the
+//! tool prints an error on standard error and exits with code 1. With that variable it knows only
+//! the APIs and versions of Kafka 4.3. Source:
+//! `BrokerApiVersionsCommand`, `NodeApiVersions.toString`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use clap::Command;
+use ottla_cli::args::{self, Options, connection_args};
+use ottla_cli::brokers::Registered;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, Table, TableCell, Tone, number, paint, print_json, text};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception};
+use ottla_client::admin::Admin;
+use ottla_client::metadata::Broker;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::api_key::{self, ApiKey};
+use ottla_wire::protocol::codec::VersionRange;
+use serde::Serialize;
+
+pub const TOOL: Tool = Tool { name: "kafka-broker-api-versions", parser: Parser::Jopt, command, run };
+
+/// Health checks run this tool, and count on it to give up as soon as Kafka's tool does.
+const TIMEOUT_MS: &str = "5000";
+
+fn command() -> Command {
+    let command = args::command("kafka-broker-api-versions", "Show the API versions that each broker supports")
+        .args(connection_args())
+        .after_help("Example:\n  kafka-broker-api-versions --bootstrap-server localhost:9092");
+    args::with_general_args(command)
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    connect::require_servers(session, options)?;
+    let result = connect::admin_config(session, options, None).and_then(|config| {
+        let has_limits = ["request.timeout.ms", "socket.connection.setup.timeout.ms"].iter().any(|key| config.is_set(key));
+        let config = if has_limits { config } else { config.or_default("default.api.timeout.ms", TIMEOUT_MS)? };
+        connect::with_client(session, &config, async |session, admin| show(session, admin).await)
+    });
+    result.map_err(|error| connect::in_words_of_an_exception(session, error, "listNodes"))
+}
+
+/// One kind of request: the versions that a broker accepts, and the one that these tools can use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Api {
+    key: i16,
+    name: &'static str,
+    /// `None` if the broker does not accept the request.
+    min_version: Option<i16>,
+    max_version: Option<i16>,
+    /// The latest version that the broker and these tools both know.
+    usable_version: Option<i16>,
+    /// The latest version that these tools know.
+    #[serde(skip)]
+    known_version: Option<i16>,
+}
+
+/// Returns the name of an API and the versions that these tools know, or with `compat` those that
+/// the tools of Kafka 4.3 know.
+fn known(key: i16, compat: bool) -> Option<(&'static str, VersionRange)> {
+    let api = api_key::Api::from_code(key)?;
+    let mut versions = api.all_versions();
+    if compat {
+        versions.max = match ApiKey::from_code(key)? {
+            ApiKey::ApiVersions => 4,
+            ApiKey::DeleteGroups => 2,
+            ApiKey::StreamsGroupDescribe | ApiKey::StreamsGroupHeartbeat => 0,
+            ApiKey::TxnOffsetCommit => 5,
+            _ => versions.max,
+        };
+    }
+    Some((api.name(), versions))
+}
+
+impl Api {
+    fn new(key: i16, theirs: Option<VersionRange>, compat: bool) -> Api {
+        let known = known(key, compat);
+        let usable = known
+            .zip(theirs)
+            .and_then(|((_, ours), theirs)| (ours.max >= theirs.min && theirs.max >= ours.min).then_some(ours.max.min(theirs.max)));
+        Api {
+            key,
+            name: known.map_or("UNKNOWN", |(name, _)| name),
+            min_version: theirs.map(|theirs| theirs.min),
+            max_version: theirs.map(|theirs| theirs.max),
+            usable_version: usable,
+            known_version: known.map(|(_, ours)| ours.max),
+        }
+    }
+
+    fn versions(&self) -> String {
+        match (self.min_version, self.max_version) {
+            (Some(min), Some(max)) if min == max => min.to_string(),
+            (Some(min), Some(max)) => format!("{min} to {max}"),
+            _ => "UNSUPPORTED".to_owned(),
+        }
+    }
+
+    /// Returns in Kafka's words why no version is usable, or `None` for a request that these tools
+    /// do not know.
+    fn unusable(&self) -> Option<&'static str> {
+        let ours = self.known_version?;
+        Some(if self.min_version.is_some_and(|min| ours < min) { "node too new" } else { "node too old" })
+    }
+}
+
+impl std::fmt::Display for Api {
+    /// Formats the request as Kafka's tool prints it.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}({}): {}", self.name, self.key, self.versions())?;
+        match (self.usable_version, self.unusable()) {
+            _ if self.min_version.is_none() => Ok(()),
+            (Some(usable), _) => write!(f, " [usable: {usable}]"),
+            (None, Some(reason)) => write!(f, " [unusable: {reason}]"),
+            (None, None) => Ok(()),
+        }
+    }
+}
+
+/// Returns the requests that a broker serves, and those client requests that it does not serve,
+/// ordered by key.
+fn apis(served: BTreeMap<i16, VersionRange>, compat: bool) -> Vec<Api> {
+    let for_clients =
+        api_key::Api::all().filter(|api| api.on_broker_listener() && known(api.code(), compat).is_some()).map(|api| (api.code(), None));
+    let mut all: BTreeMap<i16, Option<VersionRange>> = for_clients.collect_map();
+    all.extend(served.into_iter().map(|(key, versions)| (key, Some(versions))));
+    all.into_iter().map(|(key, versions)| Api::new(key, versions, compat)).collect()
+}
+
+pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
+    let mut exit = Exit::SUCCESS;
+    let mut answers = Vec::new();
+    for (id, answer) in session.with_progress("Asking the brokers", admin.describe_api_versions()).await {
+        let Some(broker) = admin.cluster().metadata().brokers.get(&id).cloned() else { continue };
+        match answer {
+            Ok(served) => answers.push((broker, apis(served, session.compat()))),
+            Err(error) if session.compat() => {
+                writeln!(session.out, "{} -> ERROR: {}", node(&broker), java_exception::exception(&error))?;
+            }
+            Err(error) => {
+                exit = session.report(&Failure::new(format!("cannot query broker {id}: {error}")).caused_by(&error).into());
+            }
+        }
+    }
+    // Health checks run this tool, so a failure of this extra request must not fail it.
+    if !session.compat()
+        && !admin.cluster().is_of_controllers()
+        && let Ok(registered) = Registered::of(admin).await
+    {
+        registered.warn_of_left_out(session);
+    }
+    match session.format() {
+        Format::Plain => {
+            for (broker, apis) in &answers {
+                let lines: Vec<String> = apis.iter().map(ToString::to_string).collect();
+                writeln!(session.out, "{} -> (\n\t{}\n)", node(broker), lines.join(",\n\t"))?;
+            }
+        }
+        Format::Json => {
+            let brokers: Vec<_> =
+                answers.iter().map(|(it, apis)| Answer { id: it.id, node_id: it.id, host: &it.host, port: it.port, apis }).collect();
+            print_json(session, &brokers)?;
+        }
+        Format::Table => tables(session, answers)?,
+    }
+    Ok(exit)
+}
+
+/// One broker in JSON.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Answer<'a> {
+    id: i32,
+    node_id: i32,
+    host: &'a str,
+    port: i32,
+    apis: &'a [Api],
+}
+
+/// Formats a broker as Java prints a `Node`.
+fn node(broker: &Broker) -> String {
+    let rack = broker.rack.as_deref().unwrap_or("null");
+    format!("{}:{} (id: {} rack: {rack} isFenced: false)", broker.host, broker.port, broker.id)
+}
+
+/// Prints one table for all brokers that serve the same requests, so that users see a difference
+/// between brokers.
+fn tables(session: &mut Session, answers: Vec<(Broker, Vec<Api>)>) -> anyhow::Result<()> {
+    let mut alike: Vec<(Vec<Broker>, Vec<Api>)> = Vec::new();
+    for (broker, apis) in answers {
+        match alike.iter_mut().find(|(_, known)| *known == apis) {
+            Some((brokers, _)) => brokers.push(broker),
+            None => alike.push((vec![broker], apis)),
+        }
+    }
+    for (at, (brokers, apis)) in alike.iter().enumerate() {
+        let names: Vec<String> = brokers.iter().map(|broker| format!("{} ({}:{})", broker.id, broker.host, broker.port)).collect();
+        let heading = format!("Broker{} {}", if names.len() == 1 { "" } else { "s" }, names.join(", "));
+        let before = if at > 0 { "\n" } else { "" };
+        writeln!(session.out, "{before}{}", paint(&heading, Tone::Strong, session.color()))?;
+        let mut table = Table::new([text("REQUEST"), number("KEY"), text("VERSIONS"), text("USABLE")]);
+        for api in apis {
+            let usable = match (api.usable_version, api.min_version) {
+                (Some(usable), _) => TableCell::from(usable),
+                (None, Some(_)) => TableCell::toned(api.unusable().unwrap_or("-"), Tone::Warning),
+                (None, None) => TableCell::from("-"),
+            };
+            let versions = match api.min_version {
+                Some(_) => TableCell::from(api.versions()),
+                None => TableCell::toned("not served", Tone::Quiet),
+            };
+            table.row([api.name.into(), api.key.into(), versions, usable]);
+        }
+        table.print(session)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_says_what_both_sides_speak() {
+        let line = |key, min, max| Api::new(key, Some(VersionRange::new(min, max)), false).to_string();
+        assert_eq!(line(ApiKey::Metadata.code(), 0, 5), "Metadata(3): 0 to 5 [usable: 5]");
+        assert_eq!(line(ApiKey::DeleteShareGroupState.code(), 0, 0), "DeleteShareGroupState(86): 0 [usable: 0]");
+        assert_eq!(line(ApiKey::Metadata.code(), 90, 91), "Metadata(3): 90 to 91 [unusable: node too new]");
+        assert_eq!(line(ApiKey::CreateAcls.code(), 0, 0), "CreateAcls(30): 0 [unusable: node too old]");
+        assert_eq!(line(9999, 0, 3), "UNKNOWN(9999): 0 to 3");
+        assert_eq!(Api::new(ApiKey::Metadata.code(), None, false).to_string(), "Metadata(3): UNSUPPORTED");
+    }
+}

@@ -1,0 +1,339 @@
+//! `kafka-client-metrics` manages subscriptions to the metrics that clients push to the brokers
+//! (KIP-714).
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: describing a missing subscription is
+//! an error, errors go to standard error, an interval may have a unit, mistakes in a selector are
+//! reported before anything is sent, and there are `--dry-run`, a table and JSON. Source:
+//! `org.apache.kafka.tools.ClientMetricsCommand`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, flag, value};
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, time};
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, Results};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::suggest;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::SharedSort;
+use serde_json::{Value, json};
+
+pub const TOOL: Tool = Tool { name: "kafka-client-metrics", parser: Parser::Jopt, command, run };
+
+/// The properties of a client that `--match` can select by.
+pub const SELECTORS: [&str; 6] =
+    ["client_id", "client_instance_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"];
+
+fn command() -> Command {
+    let command = args::command("kafka-client-metrics", "Manage client metrics subscriptions")
+        .args(connection_args())
+        .next_help_heading("Actions")
+        .args([
+            flag("list", "List subscriptions"),
+            flag("describe", "Describe one or all subscriptions"),
+            flag("alter", "Create or update a subscription"),
+            flag("delete", "Delete a subscription"),
+        ])
+        .next_help_heading("Subscription")
+        .args([
+            value("name", "NAME", "Subscription name"),
+            flag("generate-name", "With --alter: generate a unique name"),
+            value("interval", "MS", "Push interval, such as 30s").long_help(
+                "Push interval, in milliseconds or with a unit such as 30s [default: 5 minutes]. An empty value restores the default",
+            ),
+            value("metrics", "PREFIX,...", "Metric name prefixes")
+                .long_help("Metric name prefixes, such as 'org.apache.kafka.producer.', or '*' for all metrics"),
+            value("match", "SELECTOR=REGEX,...", "Apply only to matching clients")
+                .long_help(format!("Apply only to clients that match all selectors. Valid selectors: {}", args::listed(SELECTORS, "and"))),
+            flag("dry-run", "Validate the change without applying it"),
+        ])
+        .after_help(
+            "Examples:\n  \
+             kafka-client-metrics --bootstrap-server localhost:9092 --alter --name producers \\\n      \
+             --metrics org.apache.kafka.producer. --interval 30s\n  \
+             kafka-client-metrics --bootstrap-server localhost:9092 --describe",
+        );
+    args::with_general_args(command)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    Alter,
+    Delete,
+    Describe,
+    List,
+}
+
+/// Returns an error that Kafka's tool reports without its usage.
+fn refusal(session: &Session, kafkas: &str, ours: &str) -> anyhow::Error {
+    if session.compat() { Failure::new(kafkas).into() } else { Usage::new(ours).into() }
+}
+
+/// Checks the combination of flags and returns the action.
+fn check(session: &Session, options: &Options) -> anyhow::Result<Action> {
+    let actions = [("alter", Action::Alter), ("delete", Action::Delete), ("describe", Action::Describe), ("list", Action::List)];
+    let mut given = actions.iter().filter(|(name, _)| options.has(name));
+    let (Some(&(_, action)), None) = (given.next(), given.next()) else {
+        return Err(Usage::new("Command must include exactly one action: --alter, --delete, --describe or --list.").into());
+    };
+    if !connect::has_servers(session, options) {
+        let ours = "--bootstrap-server is missing (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)";
+        return Err(refusal(session, "--bootstrap-server must be specified.", ours));
+    }
+    let of_alter = ["generate-name", "interval", "match", "metrics"];
+    options.conflict("delete", &of_alter)?;
+    options.conflict("describe", &of_alter)?;
+    options.conflict("list", &["name"])?;
+    options.conflict("list", &of_alter)?;
+    options.only_with("dry-run", &["alter", "delete"])?;
+    match action {
+        Action::Alter if options.has("name") == options.has("generate-name") => {
+            let text = "One of --name or --generate-name must be specified with --alter.";
+            Err(refusal(session, text, text))
+        }
+        Action::Delete if !options.has("name") => {
+            Err(refusal(session, "A client metrics resource name must be specified with --delete.", "--delete needs --name NAME"))
+        }
+        _ => Ok(action),
+    }
+}
+
+/// Returns the comma-separated values of a flag. Several commas in a row count as one, as in
+/// Kafka's parser.
+fn items<'a>(options: &'a Options, name: &str) -> Option<Vec<&'a str>> {
+    let items = |text: &'a str| {
+        let items: Vec<&str> = text.split(',').filter(|item| !item.is_empty()).collect();
+        if items.is_empty() { vec![text] } else { items }
+    };
+    options.has(name).then(|| options.values(name).into_iter().flat_map(items).collect())
+}
+
+/// Returns the configs to set. An empty value removes a config.
+fn changes(session: &Session, options: &Options) -> anyhow::Result<BTreeMap<&'static str, String>> {
+    let mut changes = BTreeMap::new();
+    if let Some(interval) = options.value("interval")? {
+        let is_number = interval.is_empty() || interval.parse::<i32>().is_ok();
+        let interval = match time::duration_ms(interval) {
+            _ if is_number => interval.to_owned(),
+            Ok(ms) if !session.compat() => ms.to_string(),
+            _ => {
+                let kafkas = "Invalid interval value. Enter an integer, or leave empty to reset.";
+                return Err(refusal(
+                    session,
+                    kafkas,
+                    &format!("--interval takes milliseconds or a duration such as 30s, not '{interval}'"),
+                ));
+            }
+        };
+        changes.insert("interval.ms", interval);
+    }
+    if let Some(selectors) = items(options, "match") {
+        let mut names = selectors.iter().filter_map(|selector| Some(selector.split_once('=')?.0.trim()));
+        if let Some(unknown) = names.find(|name| !session.compat() && !SELECTORS.contains(name))
+            && let Some(near) = suggest::closest(unknown, SELECTORS)
+        {
+            return Err(Failure::new(format!("unknown client selector {unknown}")).advise(format!("did you mean {near}?")).into());
+        }
+        changes.insert("match", selectors.join(","));
+    }
+    if let Some(metrics) = items(options, "metrics") {
+        changes.insert("metrics", metrics.join(","));
+    }
+    Ok(changes)
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let action = check(session, options)?;
+    let changes = changes(session, options)?;
+    let config = match connect::admin_config(session, options, None) {
+        // Kafka's tool prints only this message if it cannot read a file.
+        Err(error) if session.compat() && error.downcast_ref().is_some_and(|it| matches!(it, connect::ConnectError::File { .. })) => {
+            return Err(connect::in_kafkas_words(error));
+        }
+        config => config,
+    };
+    let result = config.and_then(|config| {
+        connect::with_client(session, &config, async |session, admin| match action {
+            Action::Alter => alter(session, options, &changes, admin).await,
+            Action::Delete => delete(session, options, admin).await,
+            Action::Describe => describe(session, options, admin).await,
+            Action::List => list(session, admin).await,
+        })
+    });
+    match result {
+        Err(error) if session.compat() && !is_broken_pipe(&error) => {
+            // This replaces Kafka's stack trace.
+            session.report(&error);
+            writeln!(session.out, "Error while executing client metrics command : {}", in_kafkas_words(error))?;
+            Ok(Exit::FAILURE)
+        }
+        result => result,
+    }
+}
+
+/// Returns the message of the exception that Kafka's tool would have caught.
+fn in_kafkas_words(error: anyhow::Error) -> String {
+    match error.downcast_ref::<ClientError>() {
+        _ if connect::is_unresolvable(&error) => connect::NO_ADMIN_CLIENT.to_owned(),
+        Some(ClientError::Api(error)) => error.message().to_owned(),
+        // Kafka's tool stops waiting earlier than its client, with an exception that has no
+        // message.
+        Some(_) => "null".to_owned(),
+        None => one_line(&connect::in_kafkas_words(error)),
+    }
+}
+
+fn subscription(name: &str) -> ConfigResource {
+    ConfigResource::new(ConfigResourceType::ClientMetrics, name)
+}
+
+/// Returns the names of all subscriptions, sorted.
+async fn names(session: &Session, admin: &Admin) -> Result<Vec<String>, ClientError> {
+    let listing = admin.list_config_resources(ConfigResourceType::ClientMetrics);
+    let mut names: Vec<String> = session.with_progress("Listing", listing).await?.into_iter().map(|resource| resource.name).collect();
+    names.shared_sort();
+    Ok(names)
+}
+
+async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
+    if session.format() == Format::Plain {
+        // Kafka's tool prints an empty line if there is no subscription.
+        let names = names(session, admin).await?;
+        writeln!(session.out, "{}", names.join("\n"))?;
+        return Ok(Exit::SUCCESS);
+    }
+    let names = names(session, admin).await?;
+    show(session, &names, admin).await
+}
+
+async fn describe(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+    let all = names(session, admin).await?;
+    let chosen = match options.value("name")? {
+        None => all,
+        Some(name) if all.iter().any(|known| known == name) => vec![name.to_owned()],
+        Some(name) if session.compat() => {
+            writeln!(session.out, "The client metric resource {name} doesn't exist and doesn't have dynamic config.")?;
+            return Ok(Exit::SUCCESS);
+        }
+        Some(name) => return Err(does_not_exist(name, &all).into()),
+    };
+    show(session, &chosen, admin).await
+}
+
+fn does_not_exist(name: &str, all: &[String]) -> Failure {
+    let failure = Failure::new(format!("subscription '{name}' does not exist"));
+    match suggest::closest(name, all.iter().map(String::as_str)) {
+        Some(near) => failure.advise(format!("did you mean '{near}'?")),
+        None => failure,
+    }
+}
+
+async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow::Result<Exit> {
+    let resources: Vec<ConfigResource> = names.iter().map(|name| subscription(name)).collect();
+    let mut described: Results<ConfigResource, Vec<ConfigEntry>> = admin.describe_configs(&resources, None, false, false).await;
+    let mut documents = Vec::new();
+    let mut table = Table::new([text("NAME").cut(Cut::Middle), number("INTERVAL-MS").or("MS"), text("METRICS"), text("MATCH")]);
+    for resource in &resources {
+        if session.format() == Format::Plain {
+            writeln!(session.out, "Client metrics configs for {} are:", resource.name)?;
+        }
+        let mut entries = described.remove(resource).unwrap_or_else(|| Ok(Vec::new()))?;
+        entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        let value = |name: &str| entries.iter().find(|entry| entry.name == name).and_then(|entry| entry.value.as_deref());
+        match session.format() {
+            Format::Plain => {
+                for entry in &entries {
+                    writeln!(session.out, "  {}={}", entry.name, entry.value.as_deref().unwrap_or("null"))?;
+                }
+            }
+            Format::Table => {
+                let texts = [value("metrics"), value("match")].map(|value| TableCell::from(value.unwrap_or_default()));
+                let [metrics, selectors] = texts;
+                table.row([resource.name.as_str().into(), value("interval.ms").unwrap_or_default().into(), metrics, selectors]);
+            }
+            Format::Json => {
+                let listed = |name| -> Vec<&str> { value(name).unwrap_or_default().split(',').filter(|item| !item.is_empty()).collect() };
+                let interval_ms = value("interval.ms").and_then(|text| text.parse::<i64>().ok());
+                documents.push(json!({
+                    "name": resource.name, "intervalMs": interval_ms, "metrics": listed("metrics"), "match": listed("match"),
+                }));
+            }
+        }
+    }
+    match session.format() {
+        Format::Json => print_json(session, &documents)?,
+        Format::Table => table.print(session)?,
+        Format::Plain => {}
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Changes one subscription and reports it.
+async fn change(
+    session: &mut Session,
+    admin: &Admin,
+    name: &str,
+    ops: Vec<AlterConfigOp>,
+    dry_run: bool,
+    texts: [String; 2],
+    document: Value,
+) -> anyhow::Result<Exit> {
+    let changes = BTreeMap::from([(subscription(name), ops)]);
+    for result in session.with_progress("Changing", admin.incremental_alter_configs(&changes, dry_run)).await.into_values() {
+        result?;
+    }
+    if session.format() == Format::Json {
+        print_json(session, &document)?;
+    } else {
+        let [done, possible] = texts;
+        let line = session.shown(if dry_run { &possible } else { &done });
+        writeln!(session.out, "{line}")?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+async fn alter(session: &mut Session, options: &Options, changes: &BTreeMap<&str, String>, admin: &Admin) -> anyhow::Result<Exit> {
+    let name = match options.value("name")? {
+        Some(name) => name.to_owned(),
+        None => Uuid::random(&mut Random::from_entropy()).to_string(),
+    };
+    let ops = changes.iter().map(|(config, value)| match value.as_str() {
+        "" => AlterConfigOp { name: (*config).to_owned(), type_: AlterConfigOpType::Delete, value: None },
+        _ => AlterConfigOp { name: (*config).to_owned(), type_: AlterConfigOpType::Set, value: Some(value.clone()) },
+    });
+    let dry_run = options.has("dry-run");
+    let texts = [format!("Altered client metrics config for {name}."), format!("The client metrics config for {name} can be altered.")];
+    let document = json!({"name": name, "change": "altered", "dryRun": dry_run, "configs": changes});
+    change(session, admin, &name, ops.collect(), dry_run, texts, document).await
+}
+
+async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+    let name = options.value("name")?.unwrap_or_default();
+    let dry_run = options.has("dry-run");
+    if !session.compat() {
+        let all = names(session, admin).await?;
+        if !all.iter().any(|known| known == name) {
+            // This is only a warning, because scripts that clean up do not care whether there was
+            // anything to delete.
+            session.warn(does_not_exist(name, &all));
+        } else if !dry_run && !session.confirm(&format!("Delete the subscription '{name}'?"), false)? {
+            return Ok(Exit::FAILURE);
+        }
+    }
+    let resource = subscription(name);
+    let described = admin.describe_configs(std::slice::from_ref(&resource), None, false, false).await.remove(&resource);
+    let ops = described.unwrap_or_else(|| Ok(Vec::new()))?.into_iter().map(|entry| AlterConfigOp {
+        name: entry.name,
+        type_: AlterConfigOpType::Delete,
+        value: None,
+    });
+    let texts = [format!("Deleted client metrics config for {name}."), format!("The client metrics config for {name} would be deleted.")];
+    let document = json!({"name": name, "change": "deleted", "dryRun": dry_run});
+    change(session, admin, name, ops.collect(), dry_run, texts, document).await
+}

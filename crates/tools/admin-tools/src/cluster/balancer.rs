@@ -1,0 +1,147 @@
+//! `kafka-cluster balancer` shows, pauses and resumes the balancer of the active controller.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::time::Duration;
+
+use indicatif::{HumanBytes, HumanDuration};
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, printable, text};
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use crate::moves::balancer_status::balancer_status;
+use crate::moves::start::{PATIENCE, PAUSE};
+
+const PAUSED: &str = "balancer.paused";
+
+/// The most planned and ended moves in the table. JSON has more.
+const SHOWN: usize = 10;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verb {
+    Status,
+    Pause,
+    Resume,
+}
+
+impl Verb {
+    pub(super) fn read(options: &Options) -> Result<Verb, Usage> {
+        match options.stray().get(1).map(String::as_str) {
+            None | Some("status") => Ok(Verb::Status),
+            Some("pause") => Ok(Verb::Pause),
+            Some("resume") => Ok(Verb::Resume),
+            Some(other) => Err(Usage(format!("invalid choice: '{other}'; balancer takes status, pause or resume"))),
+        }
+    }
+}
+
+pub(super) async fn run(session: &mut Session, admin: &Admin, verb: Verb) -> anyhow::Result<Exit> {
+    let status = if verb == Verb::Status { balancer_status(admin).await? } else { set_paused(session, admin, verb == Verb::Pause).await? };
+    if session.format() == Format::Json {
+        print_json(session, &status)?;
+    } else {
+        writeln!(session.out, "{}", sentence(&status))?;
+        if verb == Verb::Status {
+            print_details(session, &status)?;
+        }
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Returns the status once it shows the change.
+async fn set_paused(session: &mut Session, admin: &Admin, is_paused: bool) -> anyhow::Result<Value> {
+    let change = AlterConfigOp { name: PAUSED.to_owned(), type_: AlterConfigOpType::Set, value: Some(is_paused.to_string()) };
+    let changes = BTreeMap::from([(ConfigResource::new(ConfigResourceType::Broker, String::new()), vec![change])]);
+    admin.incremental_alter_configs(&changes, false).await.into_values().collect::<Result<Vec<_>, _>>()?;
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let status = balancer_status(admin).await?;
+        match status["paused"].as_bool() {
+            None => session.warn(format_args!("{PAUSED}={is_paused} is stored, and takes effect when a balancer runs")),
+            Some(shown) if shown == is_paused => {}
+            Some(_) if Instant::now() < end => {
+                sleep(PAUSE).await;
+                continue;
+            }
+            Some(_) => {
+                return Err(Failure::new(format!("the controller does not show {PAUSED}={is_paused}")).advise("see 'ottla health'").into());
+            }
+        }
+        return Ok(status);
+    }
+}
+
+fn words(value: &Value) -> String {
+    printable(value.as_str().unwrap_or_default()).to_string()
+}
+
+fn items<'a>(status: &'a Value, name: &str) -> &'a [Value] {
+    status[name].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Returns a message with its advice.
+fn sentence(it: &Value) -> String {
+    let message = words(&it["message"]);
+    if it["advice"].is_string() { format!("{}; {}.", message.trim_end_matches('.'), words(&it["advice"])) } else { message }
+}
+
+fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
+    let (ended, planned) = (items(status, "ended"), items(status, "planned"));
+    let moves = [&ended[ended.len().saturating_sub(SHOWN)..], items(status, "moving"), &planned[..planned.len().min(SHOWN)]];
+    if moves.iter().any(|it| !it.is_empty()) {
+        writeln!(session.out)?;
+        moves_table(moves.into_iter().flatten()).print(session)?;
+    }
+    let more = status["plannedMoves"].as_u64().unwrap_or(0).saturating_sub(SHOWN as u64);
+    if more > 0 {
+        writeln!(session.out, "and {more} more that are planned")?;
+    }
+    let mut lines = Vec::new();
+    for one in moves.into_iter().flatten().filter(|it| it["problem"].is_string()) {
+        lines.push(format!("{}-{}: {}.", words(&one["topic"]), one["partition"], words(&one["problem"])));
+    }
+    lines.extend(items(status, "unmended").iter().map(|it| format!("Not mended: {}.", sentence(it).trim_end_matches('.'))));
+    lines.extend(items(status, "notes").iter().map(|it| format!("Note: {}.", words(it))));
+    if !lines.is_empty() {
+        writeln!(session.out, "\n{}", lines.join("\n"))?;
+    }
+    Ok(())
+}
+
+fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
+    let mut table = Table::new([
+        text("TOPIC").cut(Cut::Middle),
+        number("PARTITION").or("PART"),
+        text("REPLICAS"),
+        text("NEW-REPLICAS").cut(Cut::Middle),
+        text("STATE"),
+        number("COPIED"),
+        number("TO-COPY"),
+        number("TIME").optional(),
+        text("REASON"),
+    ]);
+    for it in moves {
+        let with_directory = |id: &Value| match items(it, "logDirs").iter().find(|directory| directory["nodeId"] == *id) {
+            Some(directory) => format!("{id}:{}", words(&directory["logDir"])),
+            None => id.to_string(),
+        };
+        let bytes = |name: &str| it[name].as_u64().map_or_else(|| "-".to_owned(), |bytes| HumanBytes(bytes).to_string());
+        let cells = [
+            words(&it["topic"]),
+            it["partition"].to_string(),
+            items(it, "replicas").iter().map(Value::to_string).collect::<Vec<_>>().join(","),
+            items(it, "newReplicas").iter().map(with_directory).collect::<Vec<_>>().join(","),
+            words(&it["state"]),
+            bytes("copiedBytes"),
+            bytes("bytes"),
+            it["elapsedMs"].as_u64().map_or_else(|| "-".to_owned(), |ms| format!("{:#}", HumanDuration(Duration::from_millis(ms)))),
+            words(&it["message"]),
+        ];
+        table.row(cells.map(TableCell::from));
+    }
+    table
+}

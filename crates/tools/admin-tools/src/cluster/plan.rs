@@ -1,0 +1,202 @@
+//! Plans `add-broker`, `drain` and `decommission`. It only reads, so a dry run ends after it.
+//!
+//! The plan starts from the cluster as it is, including the moves under way. That is how a command
+//! continues after an interruption.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_cli::brokers::Registered;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, ConfigSource, PartitionReassignment};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::{Collect, SharedSort};
+
+use super::throttles::{self, Throttles};
+use crate::moves::Assignment;
+use crate::moves::disks::Disks;
+use crate::moves::guard::{self, Placement};
+use crate::moves::spread::{State, Wish, spread};
+use crate::moves::stalls;
+use crate::moves::summary::Summary;
+
+pub(super) const CORDONED: &str = "cordoned.log.dirs";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Goal {
+    Add,
+    Drain,
+    Decommission,
+}
+
+/// What the user asks for.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) goal: Goal,
+    pub(super) ids: Vec<i32>,
+    pub(super) throttle: Option<u64>,
+    pub(super) ignores_racks: bool,
+    pub(super) is_dry_run: bool,
+}
+
+/// The steps that lead to the goal.
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// The moves under way come first.
+    pub(super) summary: Summary,
+    /// The brokers to cordon or, if they are added, to uncordon.
+    pub(super) cordons: Vec<i32>,
+    pub(super) throttles: Throttles,
+}
+
+type UnderWay = BTreeMap<TopicPartition, PartitionReassignment>;
+
+pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Plan> {
+    let registered = Registered::of(admin).await?;
+    let mut disks = Disks::read(session, admin, &registered).await;
+    let under_way = admin.list_partition_reassignments(None).await?;
+    let placements = guard::placements(admin).await?;
+    let topics: BTreeSet<&str> = placements.iter().map(|it| it.partition.topic.as_str()).collect_set();
+    guard::check_listed(&registered, &placements, &[])?;
+    if request.goal == Goal::Decommission
+        && let Err(unknown) = request.ids.iter().try_for_each(|id| check_exists(*id, &registered, &placements))
+        // A run that has unregistered the broker may have had to leave the throttle of another.
+        && Throttles::read(session, admin, topics.clone(), &[], None).await?.is_empty()
+    {
+        return Err(unknown.into());
+    }
+    check(request, &registered, &disks, &under_way, &placements, &topics)?;
+    // Only a broker that answers names the topics that the user may not describe.
+    let silent = request.ids.iter().copied().find(|id| request.goal != Goal::Add && !disks.held.contains_key(id));
+    if let Some(id) = silent {
+        check_login(admin, id).await?;
+    }
+    let cordons = cordons(session, admin, request, &mut disks).await?;
+    let mut summary = moves(request, &disks, &under_way, &placements)?;
+    summary.moves.shared_sort_by_key(|it| !under_way.contains_key(&it.partition));
+    summary.warn(session, &disks);
+    stalls::warn(session, admin, &summary.moves).await;
+    let throttles = Throttles::read(session, admin, topics, &summary.moves, request.throttle).await?;
+    Ok(Plan { summary, cordons, throttles })
+}
+
+/// Returns an error if the command cannot begin.
+fn check(
+    request: &Request,
+    registered: &Registered,
+    disks: &Disks,
+    under_way: &UnderWay,
+    placements: &[Placement],
+    topics: &BTreeSet<&str>,
+) -> Result<(), Failure> {
+    for &id in &request.ids {
+        if request.goal == Goal::Add {
+            registered.check(id)?;
+            continue;
+        }
+        if request.goal == Goal::Drain {
+            check_exists(id, registered, placements)?;
+        }
+        if let Some(hidden) = disks.held.get(&id).into_iter().flatten().find(|it| !topics.contains(it.topic.as_str())) {
+            let failure = Failure::new(format!("broker {id} holds {hidden}, but the cluster does not list that topic"));
+            return Err(failure.advise("connect as a user who can describe all topics, or try again if the topic is being deleted"));
+        }
+    }
+    let is_own = |it: &PartitionReassignment| it.adding_replicas.iter().chain(&it.removing_replicas).any(|id| request.ids.contains(id));
+    match under_way.iter().find(|(_, it)| !is_own(it)) {
+        Some((partition, _)) => Err(Failure::new(format!("{partition} is already being reassigned")).advise(
+            "see kafka-reassign-partitions --list; wait for the moves or --cancel them, after 'ottla cluster balancer pause' if the \
+             balancer started them",
+        )),
+        None => Ok(()),
+    }
+}
+
+fn check_exists(id: i32, registered: &Registered, placements: &[Placement]) -> Result<(), Failure> {
+    // Replicas can be on a broker that was unregistered, or that an old cluster does not list.
+    if !registered.is_down(id) && guard::check_empty(placements, id).is_ok() { registered.check(id) } else { Ok(()) }
+}
+
+/// Returns an error if the broker may hold replicas that the user cannot see.
+async fn check_login(admin: &Admin, id: i32) -> Result<(), Failure> {
+    if !guard::may_lack_topics(admin).await {
+        return Ok(());
+    }
+    let failure = Failure::new(format!("broker {id} does not report its replicas, and this user has no permission to describe all topics"));
+    Err(failure.advise("connect as a user who does, or start the broker; if you know it is empty, use 'unregister'"))
+}
+
+/// Returns the brokers whose `cordoned.log.dirs` must change, and opens the added ones in `disks`.
+async fn cordons(session: &mut Session, admin: &Admin, request: &Request, disks: &mut Disks) -> anyhow::Result<Vec<i32>> {
+    let mut cordons = Vec::new();
+    for &id in &request.ids {
+        let Some(broker) = disks.brokers.get_mut(&id).filter(|broker| broker.state != State::Down) else { continue };
+        let (resources, names) = ([throttles::broker(id)], [CORDONED.to_owned()]);
+        let configs = admin.describe_configs(&resources, Some(names.as_slice()), false, false).await.into_values().next().transpose()?;
+        let config = configs.into_iter().flatten().find(|config| config.name == CORDONED);
+        match (request.goal, config) {
+            (Goal::Add, Some(config)) if broker.state == State::Cordoned && config.source == ConfigSource::DynamicBrokerConfig => {
+                broker.state = State::Open;
+                cordons.push(id);
+            }
+            (Goal::Add, _) => {
+                if let Some(obstacle) = broker.state.obstacle() {
+                    let failure = Failure::new(format!("broker {id} {obstacle}, so it cannot accept replicas"));
+                    return Err(failure.advise("kafka-log-dirs --describe shows its directories").into());
+                }
+            }
+            (_, None) => session.warn(format_args!("broker {id} is older than Kafka 4.3 and cannot be cordoned, so new topics may use it")),
+            (_, Some(config)) if config.value.as_deref() != Some("*") => {
+                let list = config.value.as_deref().unwrap_or_default();
+                if !list.is_empty() && config.source == ConfigSource::DynamicBrokerConfig {
+                    session.warn(format_args!("this replaces {CORDONED}={list} of broker {id}; set that again before you add it back"));
+                }
+                cordons.push(id);
+            }
+            (_, Some(_)) => {}
+        }
+    }
+    Ok(cordons)
+}
+
+fn moves(request: &Request, disks: &Disks, under_way: &UnderWay, placements: &[Placement]) -> Result<Summary, Failure> {
+    let is_adding = request.goal == Goal::Add;
+    let mut brokers = disks.chosen(&|id| is_adding || !request.ids.contains(&id), request.ignores_racks)?;
+    for (id, broker) in &mut brokers {
+        if is_adding && broker.state == State::Open && !request.ids.contains(id) {
+            broker.state = State::Settled;
+        }
+    }
+    let must_leave = |replicas: &[i32]| !is_adding && replicas.iter().any(|id| request.ids.contains(id));
+    // A partition that moves is planned from where it is going, and copied from where it was.
+    let (mut current, mut chosen, mut others) = (Assignment::new(), Assignment::new(), Assignment::new());
+    for placement in placements {
+        let (from, mut to) = match under_way.get(&placement.partition) {
+            Some(it) => (without(&it.replicas, &it.adding_replicas), without(&it.replicas, &it.removing_replicas)),
+            None => (placement.replicas.clone(), placement.replicas.clone()),
+        };
+        if must_leave(&from) {
+            guard::check_source(placement)?;
+        } else if must_leave(&to) && from.len() == to.len() {
+            // To take back a move onto a drained broker copies nothing.
+            to.clone_from(&from);
+        }
+        let may_move = if is_adding { placement.leader.is_some() } else { must_leave(&to) };
+        let planned = if may_move { &mut chosen } else { &mut others };
+        planned.insert(placement.partition.clone(), to);
+        current.insert(placement.partition.clone(), from);
+    }
+    let mut proposed = spread(&chosen, &others, &disks.sizes, &brokers, Wish { replication_factor: None, is_even: is_adding })?;
+    proposed.append(&mut others);
+    // Without this, a move that is taken back would look like no change.
+    for (partition, it) in under_way {
+        if let Some(from) = current.get_mut(partition).filter(|from| proposed.get(partition) == Some(&**from)) {
+            from.clone_from(&it.replicas);
+        }
+    }
+    Ok(Summary::of(&current, &proposed, disks, request.throttle))
+}
+
+fn without(replicas: &[i32], left_out: &[i32]) -> Vec<i32> {
+    replicas.iter().copied().filter(|id| !left_out.contains(id)).collect()
+}

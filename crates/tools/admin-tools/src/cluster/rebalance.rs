@@ -1,0 +1,170 @@
+//! `rebalance` replaces lost replicas, relieves full volumes, and evens out racks, leaders and load.
+//! It uses only Kafka's requests, so it works on any cluster.
+//!
+//! The crate `balance` decides. [`survey`] gives it the cluster, [`rounds`] sends what it asks for,
+//! and [`show`] prints its plans.
+//!
+//! Invariant: without `--continuous` it makes only the moves that it has shown. Invariant: the
+//! cluster holds all state, so the same command continues after any interruption.
+
+mod rounds;
+mod show;
+mod survey;
+
+use std::io::Write;
+use std::time::Duration;
+
+use ottla_balance::{Balancer, Timers, excluded_topics};
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::time;
+use ottla_client::admin::{Admin, ElectionType};
+use ottla_wire::common::pattern::Pattern;
+use ottla_wire::internal::Collect;
+
+use super::resize::AGAIN;
+use super::throttles::Throttles;
+use crate::counts::counted;
+use crate::moves::{self, guard};
+use rounds::Rounds;
+use survey::Survey;
+
+const DEFAULT_THROTTLE: u64 = 50 << 20;
+
+/// The exit code if the plan is done, but something serious could not be mended.
+const UNMENDED: Exit = Exit(3);
+
+/// What the user asks for.
+pub(super) struct Request {
+    throttle: u64,
+    is_leaders_only: bool,
+    ignores_racks: bool,
+    /// The expressions of `--exclude-topics`, each with its text.
+    excluded: Vec<(String, Pattern)>,
+    is_dry_run: bool,
+    /// `None` without `--continuous`.
+    timers: Option<Timers>,
+}
+
+impl Request {
+    pub(super) fn read(options: &Options) -> Result<Request, Usage> {
+        options.conflict("continuous", &["dry-run"])?;
+        options.conflict("leaders-only", &["throttle", "heal-after"])?;
+        let timer = |name: &str, default: Duration| -> Result<Duration, Usage> {
+            options.only_with(name, &["continuous"])?;
+            let Some(text) = options.value(name)? else { return Ok(default) };
+            Ok(Duration::from_millis(time::duration_ms(text).map_err(|why| Usage(format!("--{name}: {why}")))?.unsigned_abs()))
+        };
+        let Timers { heal_after, even_after } = Timers::default();
+        let timers = Timers { heal_after: timer("heal-after", heal_after)?, even_after: timer("even-after", even_after)? };
+        let throttle = match moves::rate(options, "throttle")? {
+            Some(..=0) => return Err(Usage::new("--throttle must be above 0")),
+            rate => rate.map_or(DEFAULT_THROTTLE, i64::unsigned_abs),
+        };
+        let compile =
+            |text: &str| Ok((text.to_owned(), Pattern::whole(text).map_err(|error| Usage(format!("--exclude-topics: {error}")))?));
+        let excluded = options.value("exclude-topics")?.into_iter().flat_map(excluded_topics).map(compile).collect::<Result<_, Usage>>()?;
+        Ok(Request {
+            throttle,
+            is_leaders_only: options.has("leaders-only"),
+            ignores_racks: options.has("disable-rack-aware"),
+            excluded,
+            is_dry_run: options.has("dry-run"),
+            timers: options.has("continuous").then_some(timers),
+        })
+    }
+}
+
+pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
+    let topics = admin.list_topics().await?;
+    // With `--leaders-only`, the copies of an interrupted run count as somebody else's.
+    let mut throttles = Throttles::default();
+    if !request.is_leaders_only {
+        throttles = Throttles::of_rebalancing(admin, topics.iter().map(|it| it.name.as_str()).collect_set(), request.throttle).await?;
+    }
+    if guard::may_lack_topics(admin).await {
+        session.warn("no permission to describe all topics; hidden topics are not counted or repaired");
+    }
+    let survey = Survey::new(request, session.wait_limit());
+    for (text, _) in request.excluded.iter().filter(|(_, pattern)| !topics.iter().any(|it| pattern.is_match(&it.name).unwrap_or(true))) {
+        session.warn(format_args!("--exclude-topics: '{text}' matches no topic; it must match a whole name, as 'orders-.*' does"));
+    }
+    drop(topics);
+    match request.timers {
+        None => once(session, admin, request, survey, throttles).await,
+        Some(timers) => continuously(session, admin, request, timers, survey, throttles).await,
+    }
+}
+
+async fn once(session: &mut Session, admin: &Admin, request: &Request, mut survey: Survey, throttles: Throttles) -> anyhow::Result<Exit> {
+    let cluster = session.with_progress("Measuring sizes and traffic", survey.first_look(admin, &throttles)).await?;
+    // The marks of a broker that is down outlast a run that has ended.
+    let resumes = throttles.brokers().into_iter().any(|id| cluster.is_running(id));
+    let (balancer, plan) = Balancer::once(survey.now(), &cluster, request.is_leaders_only, resumes);
+    let cost = show::cost(&plan, &cluster, request.throttle);
+    drop(cluster);
+    if request.is_dry_run {
+        show::preview(session, &plan, &cost, resumes)?;
+        return Ok(Exit::SUCCESS);
+    }
+    show::announce(session, &plan, &cost)?;
+    let mut rounds = Rounds::new(survey, balancer, throttles, plan.moves.len());
+    if resumes || !plan.moves.is_empty() {
+        let question = if plan.moves.is_empty() { "Remove the throttles of an earlier run?" } else { "Make these moves?" };
+        if !session.confirm(question, true)? {
+            return Ok(Exit::FAILURE);
+        }
+        let mut signals = Signals::listen()?;
+        let interrupted = tokio::select! {
+            exit = signals.next() => Some(exit),
+            done = Box::pin(rounds.until_done(session, admin)) => done.map(|()| None)?,
+        };
+        if let Some(exit) = interrupted {
+            return Ok(rounds.interrupted(session, exit));
+        }
+    }
+    let unmended = plan.hindrances.iter().filter(|it| it.trouble.is_serious()).count();
+    if session.format() == Format::Json {
+        let mut result = show::json(&plan, &cost, false);
+        (result["done"], result["givenUp"]) = (rounds.done.into(), std::mem::take(&mut rounds.given_up).into());
+        print_json(session, &result)?;
+    } else if plan.moves.is_empty() {
+        writeln!(session.out, "{}", if plan.hindrances.is_empty() { "The cluster is balanced." } else { "Nothing was changed." })?;
+    } else {
+        writeln!(session.out, "Changed {} of {}.", rounds.done, counted(plan.moves.len(), "partition"))?;
+    }
+    if rounds.failed > 0 {
+        return Err(Failure::new(format!("{} of the plan did not end as planned", counted(rounds.failed, "move"))).advise(AGAIN).into());
+    }
+    Ok(if unmended > 0 { UNMENDED } else { Exit::SUCCESS })
+}
+
+async fn continuously(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+    timers: Timers,
+    mut survey: Survey,
+    throttles: Throttles,
+) -> anyhow::Result<Exit> {
+    survey.look(admin, &throttles).await?;
+    let what = if request.is_leaders_only { "leaders" } else { "replicas and leaders" };
+    if !session.confirm(&format!("Move {what} whenever needed, without asking again?"), true)? {
+        return Ok(Exit::FAILURE);
+    }
+    // An election of nothing shows a missing right now, and not in the night when a broker dies.
+    admin.elect_leaders(ElectionType::Preferred, Some(&[])).await?;
+    let mut signals = Signals::listen()?;
+    if !session.quiet() {
+        session.warn("watching the cluster until you stop this command");
+    }
+    let mut rounds = Rounds::new(survey, Balancer::continuous(timers, request.is_leaders_only), throttles, 0);
+    let exit = tokio::select! {
+        exit = signals.next() => exit,
+        error = Box::pin(rounds.for_ever(session, admin, timers)) => return Err(error),
+    };
+    Ok(rounds.interrupted(session, exit))
+}

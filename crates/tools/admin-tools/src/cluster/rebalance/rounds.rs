@@ -1,0 +1,344 @@
+//! Runs the balancer's rounds: looks at the cluster, sends what the balancer asks for, and tells the
+//! user.
+//!
+//! Invariant: a move is marked and throttled before it begins, and until it has ended.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::time::Duration;
+
+use indicatif::HumanBytes;
+use ottla_balance::json::of_move;
+use ottla_balance::{Balancer, Cause, Event, Move, Round, Timers};
+use ottla_cli::brokers::Registered;
+use ottla_cli::exit::{Exit, one_line};
+use ottla_cli::output::{Format, printable};
+use ottla_cli::session::Session;
+use ottla_cli::time::utc_text;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, ElectionType, TopicPartitionReplica};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::show;
+use super::survey::{Survey, topic_partition};
+use crate::cluster::resize::AGAIN;
+use crate::cluster::throttles::Throttles;
+use crate::counts::counted;
+use crate::moves::progress::{Copied, Progress};
+use crate::moves::start::{PAUSE, start};
+use crate::moves::summary;
+
+const BUSY_PAUSE: Duration = Timers::BUSY_PAUSE;
+
+/// How often a single run repeats a round once copies are under way. A broker that dies fails a round,
+/// and the next must cancel the moves to it.
+const RETRIES: usize = 2;
+
+pub(super) struct Rounds {
+    survey: Survey,
+    balancer: Balancer,
+    throttles: Throttles,
+    progress: Progress,
+    /// Whether each event is a line of the result, as with `--continuous`.
+    is_logging: bool,
+    /// Whether the rates of an earlier run have got this run's value.
+    has_set_rates: bool,
+    do_others_move: bool,
+    /// Whether the last round has released the throttles of all moves, also of those that were refused.
+    is_released: bool,
+    /// The time of the last round.
+    looked_at: Duration,
+    pub(super) done: usize,
+    /// The number of moves that were given up and are still needed.
+    pub(super) failed: usize,
+    pub(super) given_up: Vec<Value>,
+}
+
+fn replica(one: &Move, broker_id: i32) -> TopicPartitionReplica {
+    TopicPartitionReplica { topic_partition: topic_partition(&one.name), broker_id }
+}
+
+/// Returns whether another try would fail in the same way.
+fn is_lasting(error: &anyhow::Error) -> bool {
+    let is_denied = |it: &ClientError| it.authentication().is_some() || it.is(ErrorCode::ClusterAuthorizationFailed);
+    error.is::<std::io::Error>() || error.downcast_ref::<ClientError>().is_some_and(is_denied)
+}
+
+impl Rounds {
+    pub(super) fn new(survey: Survey, balancer: Balancer, throttles: Throttles, moves: usize) -> Rounds {
+        let (progress, given_up) = (Progress::of(moves), Vec::new());
+        Rounds {
+            survey,
+            balancer,
+            throttles,
+            progress,
+            is_logging: false,
+            has_set_rates: false,
+            do_others_move: false,
+            is_released: false,
+            looked_at: Duration::ZERO,
+            done: 0,
+            failed: 0,
+            given_up,
+        }
+    }
+
+    /// Carries out the balancer's one plan.
+    pub(super) async fn until_done(&mut self, session: &mut Session, admin: &Admin) -> anyhow::Result<()> {
+        let (mut failures, mut has_told) = (0, session.quiet());
+        loop {
+            let pause = match self.round(session, admin).await.inspect_err(|_| self.progress.hide()) {
+                Ok(pause) => pause,
+                Err(error) if is_lasting(&error) || failures == RETRIES || !self.has_set_rates => return Err(error),
+                Err(error) => {
+                    session.warn(format_args!("a round failed and will be retried: {}", one_line(&error)));
+                    failures += 1;
+                    sleep(BUSY_PAUSE).await;
+                    continue;
+                }
+            };
+            failures = 0;
+            if self.balancer.is_idle() && self.balancer.awaits_deletion() {
+                // A run that began now would find the volumes still full, and move more.
+                if !std::mem::replace(&mut has_told, true) {
+                    session.warn("waiting up to 2 minutes for the brokers to delete the old replicas");
+                }
+            } else if self.balancer.is_idle() && self.is_released {
+                if self.do_others_move && !self.throttles.is_empty() {
+                    session.warn(
+                        "keeping the throttle rates, because other reassignments are running; run this command again when they finish",
+                    );
+                }
+                return Ok(());
+            }
+            sleep(pause).await;
+        }
+    }
+
+    /// Runs rounds until one fails in a way that waiting cannot mend.
+    pub(super) async fn for_ever(&mut self, session: &mut Session, admin: &Admin, timers: Timers) -> anyhow::Error {
+        self.is_logging = true;
+        let (idle_pause, mut told) = (timers.idle_pause(), None);
+        loop {
+            match self.round(session, admin).await {
+                Ok(pause) => {
+                    if told.take().is_some() {
+                        session.warn("rebalancing has recovered");
+                    }
+                    sleep(pause).await;
+                    if self.balancer.is_idle() {
+                        self.rest(admin, idle_pause.saturating_sub(pause)).await;
+                    }
+                }
+                Err(error) if is_lasting(&error) => return error,
+                Err(error) => {
+                    let line = one_line(&error);
+                    if told.as_ref() != Some(&line) {
+                        self.progress.hide();
+                        session.warn(format_args!("a round failed and will be retried: {line}"));
+                    }
+                    told = Some(line);
+                    sleep(BUSY_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Waits for this time, until a timer ends, or until a broker comes or goes.
+    async fn rest(&self, admin: &Admin, time: Duration) {
+        let now = self.survey.now();
+        let end = self.balancer.next_timer(self.looked_at).map_or(now + time, |at| at.min(now + time));
+        while self.survey.now() < end && Registered::of(admin).await.is_ok_and(|it| it.running() == self.survey.running) {
+            sleep(end.saturating_sub(self.survey.now()).min(2 * BUSY_PAUSE)).await;
+        }
+    }
+
+    pub(super) fn interrupted(&mut self, session: &mut Session, exit: Exit) -> Exit {
+        self.progress.hide();
+        if !self.balancer.is_idle() {
+            session.warn(format_args!("interrupted; moves that have started continue and stay throttled; {AGAIN}"));
+        }
+        exit
+    }
+
+    /// Runs one round, and returns the time until the next.
+    async fn round(&mut self, session: &mut Session, admin: &Admin) -> anyhow::Result<Duration> {
+        let began = Instant::now();
+        let cluster = self.survey.look(admin, &self.throttles).await.inspect_err(|_| self.balancer.lose_sight())?;
+        self.looked_at = self.survey.now();
+        let Round { cancel, take_back, begin, elect, events, do_others_move } = self.balancer.round(self.looked_at, &cluster);
+        drop(cluster);
+        // A large cluster takes longer to answer, and is asked less often.
+        let pause = if begin.is_empty() && elect.is_empty() && cancel.is_empty() { BUSY_PAUSE } else { PAUSE }.max(began.elapsed());
+        self.do_others_move = do_others_move;
+        self.tell(session, events)?;
+        // A request that has timed out may have begun its move, so the marks stay for the next round.
+        let moving: BTreeSet<TopicPartition> = self.balancer.running().map(|(it, _)| topic_partition(&it.name)).collect_set();
+        // The balancer asks again for a cancellation or an election that has had no effect.
+        if !cancel.is_empty() {
+            admin.alter_partition_reassignments(&cancel.iter().map(|name| (topic_partition(name), None)).collect_map()).await;
+        }
+        if !take_back.is_empty() {
+            let order = |(name, broker_id, path)| (TopicPartitionReplica { topic_partition: topic_partition(&name), broker_id }, path);
+            admin.alter_replica_log_dirs(&take_back.into_iter().map(order).collect_map()).await;
+        }
+        self.begin(session, admin, &begin).await?;
+        if !elect.is_empty() {
+            let partitions: Vec<TopicPartition> = elect.iter().map(topic_partition).collect();
+            admin.elect_leaders(ElectionType::Preferred, Some(partitions.as_slice())).await?;
+        }
+        self.show_progress(session);
+        self.throttles.release(session, admin, &moving, do_others_move).await?;
+        self.is_released = moving.is_empty();
+        Ok(pause)
+    }
+
+    async fn begin(&mut self, session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
+        let reassigned = moves.iter().filter(|it| it.from != it.to);
+        let mut reassigned: Vec<summary::Move> =
+            reassigned.map(|it| summary::Move::of_unknown_size(topic_partition(&it.name), it.from.clone(), it.to.clone())).collect();
+        let (mut directories, mut shifts) = (BTreeMap::new(), Vec::new());
+        for (one, copy) in moves.iter().flat_map(|one| one.copies.iter().map(move |copy| (one, copy))) {
+            directories.extend(copy.directory.clone().map(|path| (replica(one, copy.broker), path)));
+            shifts.extend(one.from.contains(&copy.broker).then(|| replica(one, copy.broker)));
+        }
+        let mut refusals: BTreeMap<TopicPartition, ClientError> = BTreeMap::new();
+        if moves.iter().any(|it| !it.copies.is_empty()) || (!self.has_set_rates && self.balancer.running().next().is_some()) {
+            let topics = match self.throttles.set_checked(session, admin, &reassigned, &shifts).await {
+                Ok(topics) => topics,
+                Err(error) => {
+                    moves.iter().for_each(|it| self.balancer.refused(self.survey.now(), &it.name));
+                    self.give_up(session, &moves.iter().collect::<Vec<_>>(), Cause::Refused, "its throttle could not be set")?;
+                    return Err(error.into());
+                }
+            };
+            let copying = moves.iter().filter(|it| !it.copies.is_empty());
+            refusals.extend(copying.filter_map(|it| Some((topic_partition(&it.name), topics.get(&*it.name.topic)?.clone()))));
+            self.has_set_rates = true;
+        }
+        directories.retain(|replica: &TopicPartitionReplica, _| !refusals.contains_key(&replica.topic_partition));
+        // A broker that has no replica yet says so, and remembers the directory for it.
+        for (replica, result) in admin.alter_replica_log_dirs(&directories).await {
+            let error = result.err().filter(|error| shifts.contains(&replica) || !error.is(ErrorCode::ReplicaNotAvailable));
+            refusals.extend(error.map(|error| (replica.topic_partition, error)));
+        }
+        reassigned.retain(|it| !refusals.contains_key(&it.partition));
+        if !reassigned.is_empty() {
+            // A person may have begun a move since the survey. The next round then gives this one up.
+            let under_way = admin.list_partition_reassignments(None).await?;
+            reassigned.retain(|it| !under_way.contains_key(&it.partition));
+        }
+        if !reassigned.is_empty() {
+            refusals.append(&mut start(admin, &reassigned).await);
+        }
+        for one in moves {
+            match refusals.get(&topic_partition(&one.name)) {
+                None => self.log(session, "begun", of_move(one), &format!("{} begins: {}", one.name, show::words(one)))?,
+                Some(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => return Err(error.clone().into()),
+                Some(error) => {
+                    self.balancer.refused(self.survey.now(), &one.name);
+                    self.give_up(session, &[one], Cause::Refused, &format!("the cluster has refused it: {error}"))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn tell(&mut self, session: &mut Session, events: Vec<Event>) -> anyhow::Result<()> {
+        let mut given_up: BTreeMap<Cause, Vec<&Move>> = BTreeMap::new();
+        for event in &events {
+            if let Event::GivenUp(one, cause) = event {
+                given_up.entry(*cause).or_default().push(one);
+            }
+        }
+        for (cause, moves) in given_up {
+            self.give_up(session, &moves, cause, &show::with_advice(&cause, cause))?;
+        }
+        for event in &events {
+            match event {
+                Event::GivenUp(..) => {}
+                Event::Planned { moves, bytes } => {
+                    self.progress.hide();
+                    self.progress = Progress::of(self.balancer.running().count() + self.balancer.waiting().len());
+                    let text = format!("a plan changes {}, and copies {}", counted(*moves, "partition"), HumanBytes(*bytes));
+                    self.log(session, "planned", json!({"moves": moves, "bytes": bytes}), &text)?;
+                }
+                Event::Done(one) => {
+                    self.done += 1;
+                    self.log(session, "done", of_move(one), &format!("{} is done", one.name))?;
+                }
+                Event::Hindered(it) => self.log(session, "unmended", show::json_of_hindrance(it), &show::with_advice(it, it.cause))?,
+                Event::Stalled { name, needs } => {
+                    let text = format!(
+                        "the move of {name} has made no progress for 10 minutes, while producers write {}/s to the partitions that \
+                         share its throttle; run this command again with a --throttle well above that, or check 'ottla health'",
+                        HumanBytes(*needs)
+                    );
+                    let fields = json!({"topic": &*name.topic, "partition": name.partition, "bytesPerSecond": needs});
+                    self.warn(session, "stalled", fields, &text)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn give_up(&mut self, session: &mut Session, moves: &[&Move], cause: Cause, why: &str) -> anyhow::Result<()> {
+        let Some(first) = moves.first() else { return Ok(()) };
+        let one = |it: &&Move| json!({"topic": &*it.name.topic, "partition": it.name.partition, "cause": cause.kind(), "message": why});
+        let all: Vec<Value> = moves.iter().map(one).collect();
+        if !self.is_logging {
+            self.given_up.extend(all.iter().cloned());
+            self.failed += if matches!(cause, Cause::Deleted | Cause::Returned(_)) { 0 } else { moves.len() };
+        }
+        self.progress.give_up(&moves.iter().map(|it| topic_partition(&it.name)).collect_set());
+        let others = if moves.len() > 1 { format!(" and {} more", moves.len() - 1) } else { String::new() };
+        self.warn(session, "givenUp", json!({"moves": all}), &format!("gave up the move of {}{others}, because {why}", first.name))
+    }
+
+    /// Tells of an event that a single run must not keep to itself either.
+    fn warn(&mut self, session: &mut Session, event: &str, fields: Value, text: &str) -> anyhow::Result<()> {
+        if !self.is_logging {
+            self.progress.hide();
+            session.warn(text);
+        }
+        self.log(session, event, fields, text)
+    }
+
+    fn log(&mut self, session: &mut Session, event: &str, mut fields: Value, text: &str) -> anyhow::Result<()> {
+        if !self.is_logging {
+            return Ok(());
+        }
+        self.progress.hide();
+        let now_ms = SystemClock::new().now_ms();
+        if session.format() == Format::Json {
+            (fields["event"], fields["timestamp"], fields["message"]) = (event.into(), now_ms.into(), text.into());
+            writeln!(session.out, "{fields}")?;
+        } else {
+            writeln!(session.out, "{} {}", utc_text(now_ms), printable(text))?;
+        }
+        Ok(session.out.flush()?)
+    }
+
+    fn show_progress(&mut self, session: &mut Session) {
+        let waiting = self.balancer.waiting().iter().map(|one| (one, &[][..]));
+        let (mut moving, mut copies) = (0, BTreeMap::new());
+        for (one, copied) in self.balancer.running().chain(waiting) {
+            moving += 1;
+            for (at, copy) in one.copies.iter().enumerate() {
+                let done = copied.get(at).copied().unwrap_or(0);
+                copies.insert(replica(one, copy.broker), Copied { done, total: one.size.max(done) });
+            }
+        }
+        // A log has a line for each move, and needs none for each second.
+        if !self.is_logging || (session.terminals.stderr && moving > 0) {
+            self.progress.show(session, moving, copies);
+        } else {
+            self.progress.hide();
+        }
+    }
+}

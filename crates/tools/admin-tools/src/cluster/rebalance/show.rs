@@ -1,0 +1,135 @@
+//! Prints a plan: each move with its reason, the load of the brokers, and what cannot be mended.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::io::Write;
+
+use indicatif::HumanBytes;
+use ottla_balance::json::{of_hindrance, of_move};
+use ottla_balance::{Cause, Cluster, Hindrance, Measure, Move, Plan, Share};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, printable, text};
+use ottla_cli::session::Session;
+use serde_json::{Value, json};
+
+use crate::moves::ids;
+use crate::moves::summary::Cost;
+
+/// The most moves that are listed before the question.
+const ANNOUNCED: usize = 20;
+
+pub(super) fn cost(plan: &Plan, cluster: &Cluster, throttle: u64) -> Cost {
+    // The bytes of each broker, by whether it sends them.
+    let mut sums: BTreeMap<(i32, bool), u64> = BTreeMap::new();
+    for one in &plan.moves {
+        let leader = cluster.position(&one.name.topic, one.name.partition).and_then(|at| cluster.partitions()[at].leader);
+        for copy in &one.copies {
+            let sender = leader.filter(|_| !one.from.contains(&copy.broker)).map(|id| (id, true));
+            sender.into_iter().chain([(copy.broker, false)]).for_each(|side| *sums.entry(side).or_default() += one.size);
+        }
+    }
+    let (bytes, busiest) = (plan.moves.iter().map(Move::bytes).sum(), sums.into_values().max().unwrap_or(0));
+    Cost { partitions: plan.moves.len(), bytes, busiest, throttle: Some(throttle) }
+}
+
+pub(super) fn with_advice(message: &dyn Display, cause: Cause) -> String {
+    cause.advice().map_or_else(|| message.to_string(), |advice| format!("{message}; {advice}"))
+}
+
+pub(super) fn words(one: &Move) -> String {
+    format!("from {} to {}, {} to copy ({})", ids(&one.from), one.destinations(), HumanBytes(one.bytes()), one.reason)
+}
+
+fn moves_table(moves: &[Move]) -> Table {
+    let mut table = Table::new([
+        text("TOPIC").cut(Cut::Middle),
+        number("PARTITION").or("PART"),
+        text("REPLICAS"),
+        text("NEW-REPLICAS").cut(Cut::Middle),
+        number("TO-COPY"),
+        text("REASON"),
+    ]);
+    for it in moves {
+        let (topic, bytes) = (TableCell::from(&it.name.topic), HumanBytes(it.bytes()));
+        table.row([topic, it.name.partition.into(), ids(&it.from).into(), it.destinations().into(), bytes.into(), it.reason.into()]);
+    }
+    table
+}
+
+fn brokers_table(shares: &[Share]) -> Table {
+    let has_traffic = shares.iter().any(|it| it.load(Measure::Traffic) != [0, 0]);
+    let mut columns = vec![number("BROKER"), number("SIZE"), number("REPLICAS"), number("LEADERS")];
+    columns.extend(has_traffic.then(|| number("WRITES/S").optional()));
+    let mut table = Table::new(columns);
+    for it in shares {
+        let both = |measure: Measure| {
+            let is_count = matches!(measure, Measure::Replicas | Measure::Leaders);
+            TableCell::from(
+                it.load(measure).map(|load| if is_count { load.to_string() } else { HumanBytes(load).to_string() }).join(" -> "),
+            )
+        };
+        let mut row = vec![TableCell::from(it.broker), both(Measure::Bytes), both(Measure::Replicas), both(Measure::Leaders)];
+        row.extend(has_traffic.then(|| both(Measure::Traffic)));
+        table.row(row);
+    }
+    table
+}
+
+/// Prints the result of a dry run. `resumes` says that an earlier run has left throttles.
+pub(super) fn preview(session: &mut Session, plan: &Plan, cost: &Cost, resumes: bool) -> anyhow::Result<()> {
+    if session.format() == Format::Json {
+        return print_json(session, &json(plan, cost, true));
+    }
+    if plan.moves.is_empty() {
+        writeln!(session.out, "{}", if resumes { "Would remove the throttles of an earlier run." } else { "Nothing would change." })?;
+    } else {
+        for table in [moves_table(&plan.moves), brokers_table(&plan.shares)] {
+            table.print(session)?;
+            writeln!(session.out)?;
+        }
+        writeln!(session.out, "{}", cost.line())?;
+    }
+    Ok(plan.hindrances.iter().try_for_each(|it| writeln!(session.out, "Not mended: {}.", printable(&with_advice(it, it.cause))))?)
+}
+
+/// Prints on standard error what the question is about.
+pub(super) fn announce(session: &mut Session, plan: &Plan, cost: &Cost) -> anyhow::Result<()> {
+    if !plan.moves.is_empty() && !session.quiet() {
+        let (shown, others) = plan.moves.split_at(plan.moves.len().min(ANNOUNCED));
+        let [moves, brokers] = [moves_table(shown), brokers_table(&plan.shares)].map(|table| table.render(session.width(), false));
+        let more = if others.is_empty() { String::new() } else { format!("and {} more, which --dry-run lists\n", others.len()) };
+        writeln!(session.err, "{moves}{more}\n{brokers}{}", cost.line())?;
+    }
+    plan.hindrances.iter().for_each(|it| session.warn(with_advice(it, it.cause)));
+    Ok(())
+}
+
+pub(super) fn json_of_hindrance(it: &Hindrance) -> Value {
+    of_hindrance(it, it.cause.advice().as_deref())
+}
+
+/// `plan` has the fields that it has for `add-broker`, and more.
+pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
+    let broker = |it: &Share| {
+        let [before, after] = [0, 1].map(|at| {
+            let load = |measure: Measure| it.load(measure)[at];
+            json!({
+                "bytes": load(Measure::Bytes),
+                "replicas": load(Measure::Replicas),
+                "leaders": load(Measure::Leaders),
+                "bytesPerSecond": load(Measure::Traffic),
+                "leaderBytesPerSecond": load(Measure::LeaderTraffic),
+            })
+        });
+        json!({"nodeId": it.broker, "before": before, "after": after})
+    };
+    json!({
+        "dryRun": is_dry_run,
+        "plan": {
+            "bytes": cost.bytes,
+            "estimatedSeconds": cost.estimated_seconds(),
+            "brokers": plan.shares.iter().map(broker).collect::<Vec<Value>>(),
+            "moves": plan.moves.iter().map(of_move).collect::<Vec<Value>>(),
+        },
+        "unmended": plan.hindrances.iter().map(json_of_hindrance).collect::<Vec<Value>>(),
+    })
+}

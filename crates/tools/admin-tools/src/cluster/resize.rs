@@ -1,0 +1,254 @@
+//! Runs `add-broker`, `drain` and `decommission`: shows the plan, asks, and takes its steps. They
+//! use only Kafka's requests, so they work on any cluster.
+//!
+//! The order is that of Kafka's manual (KIP-1066): cordon the broker, move its replicas, wait until
+//! it has stopped, and unregister it.
+//!
+//! Invariant: the cluster holds all state, so the same command continues after any interruption.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use ottla_cli::brokers::Registered;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ElectionType};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::plan::{CORDONED, Goal, Plan, Request, plan};
+use super::throttles;
+use crate::counts::counted;
+use crate::moves::start::{PATIENCE, PAUSE, start};
+use crate::moves::summary::Move;
+use crate::moves::{guard, ids};
+use crate::reassign_partitions;
+
+/// The most partitions that move at a time. It limits the extra space that a move needs, and keeps
+/// the lists of throttled replicas below the limit for a config's value.
+const PARTITIONS_AT_ONCE: usize = 500;
+
+pub(super) const AGAIN: &str = "run this command again to resume";
+
+pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Exit> {
+    let mut plan = plan(session, admin, request).await?;
+    if request.goal == Goal::Decommission {
+        warn_of_voters(session, admin, &request.ids).await;
+    }
+    let steps = steps(request, &plan);
+    if request.is_dry_run {
+        preview(session, request, &plan, &steps)?;
+        return Ok(Exit::SUCCESS);
+    }
+    if !steps.is_empty() {
+        plan.summary.announce(session)?;
+        if !session.quiet() {
+            session.announce("Steps", &steps)?;
+        }
+        if !session.confirm("Take these steps?", true)? {
+            return Ok(Exit::FAILURE);
+        }
+        let mut signals = Signals::listen()?;
+        let interrupted = tokio::select! {
+            exit = signals.next() => Some(exit),
+            done = Box::pin(execute(session, admin, request, &mut plan)) => done.map(|()| None)?,
+        };
+        if let Some(exit) = interrupted {
+            session.warn(format_args!("interrupted; moves that have started continue and stay throttled; {AGAIN}"));
+            return Ok(exit);
+        }
+    }
+    if session.format() == Format::Json {
+        print_plan(session, request, &plan, &steps)?;
+        return Ok(Exit::SUCCESS);
+    }
+    let state = match request.goal {
+        Goal::Add => "has its share of the replicas",
+        Goal::Drain => "holds no replicas",
+        Goal::Decommission => "is no longer registered",
+    };
+    request.ids.iter().try_for_each(|id| writeln!(session.out, "Broker {id} {state}."))?;
+    Ok(Exit::SUCCESS)
+}
+
+/// Returns what the command will change, in words.
+fn steps(request: &Request, plan: &Plan) -> Vec<String> {
+    let verb = if request.goal == Goal::Add { "uncordon" } else { "cordon" };
+    let mut steps: Vec<String> = plan.cordons.iter().map(|id| format!("{verb} broker {id}")).collect();
+    let has_moves = !plan.summary.moves.is_empty();
+    if has_moves {
+        steps.push(format!("reassign {}, and elect the preferred leaders", counted(plan.summary.moves.len(), "partition")));
+    }
+    if !plan.throttles.is_empty() || (has_moves && request.throttle.is_some()) {
+        steps.push("remove the throttles of this command".to_owned());
+    }
+    if request.goal == Goal::Decommission {
+        steps.extend(request.ids.iter().map(|id| format!("unregister broker {id} when it has stopped")));
+    }
+    steps
+}
+
+fn print_plan(session: &mut Session, request: &Request, plan: &Plan, steps: &[String]) -> anyhow::Result<()> {
+    print_json(session, &json!({"nodeIds": request.ids, "dryRun": request.is_dry_run, "steps": steps, "plan": plan.summary.json()}))
+}
+
+fn preview(session: &mut Session, request: &Request, plan: &Plan, steps: &[String]) -> anyhow::Result<()> {
+    if session.format() == Format::Json {
+        return print_plan(session, request, plan, steps);
+    }
+    if !plan.summary.moves.is_empty() {
+        for table in [plan.summary.moves_table(), plan.summary.brokers_table()] {
+            table.print(session)?;
+            writeln!(session.out)?;
+        }
+        writeln!(session.out, "{}", plan.summary.line())?;
+    }
+    if steps.is_empty() {
+        writeln!(session.out, "Nothing would change.")?;
+    }
+    Ok(steps.iter().try_for_each(|step| writeln!(session.out, "Would {step}."))?)
+}
+
+/// Warns that to stop one of these brokers would stop a voter too. A cluster with ZooKeeper has no
+/// quorum to describe.
+async fn warn_of_voters(session: &mut Session, admin: &Admin, brokers: &[i32]) {
+    let Ok(quorum) = admin.describe_metadata_quorum().await else { return };
+    for id in quorum.voters.iter().map(|voter| voter.replica_id).filter(|id| brokers.contains(id)) {
+        session.warn(format_args!(
+            "node {id} is also a voter of the quorum; remove it first with kafka-metadata-quorum remove-controller, or start it again \
+             with process.roles=controller"
+        ));
+    }
+}
+
+async fn execute(session: &mut Session, admin: &Admin, request: &Request, plan: &mut Plan) -> anyhow::Result<()> {
+    cordon(session, admin, request.goal, &plan.cordons).await?;
+    let leaving: &[i32] = if request.goal == Goal::Decommission { &request.ids } else { &[] };
+    let parts = plan.summary.moves.len().div_ceil(PARTITIONS_AT_ONCE);
+    for (at, moves) in plan.summary.moves.chunks(PARTITIONS_AT_ONCE).enumerate() {
+        if parts > 1 && !session.quiet() {
+            session.warn(format_args!("part {} of {parts}", at + 1));
+        }
+        plan.throttles.set(admin, moves, &[]).await?;
+        let refusal = start(admin, moves).await.pop_first();
+        // Even after a refusal the other partitions move, and they need the throttle until they
+        // end.
+        reassign_partitions::wait_for(session, admin, moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect_map()).await?;
+        plan.throttles.clear(session, admin, leaving).await?;
+        if let Some((partition, error)) = refusal {
+            return Err(Failure::new(format!("{partition} cannot be moved: {error}")).into());
+        }
+        finish(session, admin, moves).await?;
+    }
+    plan.throttles.clear(session, admin, leaving).await?;
+    if request.goal == Goal::Add {
+        return Ok(());
+    }
+    check_empty(admin, &request.ids).await?;
+    if request.goal == Goal::Decommission {
+        unregister(session, admin, &request.ids).await?;
+    }
+    Ok(())
+}
+
+async fn cordon(session: &mut Session, admin: &Admin, goal: Goal, brokers: &[i32]) -> Result<(), ClientError> {
+    let (type_, value) = if goal == Goal::Add { (AlterConfigOpType::Delete, None) } else { (AlterConfigOpType::Set, Some("*".to_owned())) };
+    let change = AlterConfigOp { name: CORDONED.to_owned(), type_, value };
+    let changes = brokers.iter().map(|id| (throttles::broker(*id), vec![change.clone()])).collect_map();
+    for (broker, result) in admin.incremental_alter_configs(&changes, false).await {
+        match result {
+            // The cluster's metadata.version may be too old.
+            Err(error) if goal != Goal::Add && error.is(ErrorCode::InvalidConfig) => {
+                session.warn(format_args!("broker {} cannot be cordoned, so new topics may use it: {error}", broker.name));
+            }
+            other => other?,
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the brokers know that the moves have ended, and elects the preferred leaders.
+/// Returns an error if a move has ended elsewhere.
+async fn finish(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
+    let topics: BTreeSet<String> = moves.iter().map(|it| it.partition.topic.clone()).collect_set();
+    let topics: Vec<String> = topics.into_iter().collect();
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let described = admin.describe_topics(&topics).await;
+        // A topic that was deleted meanwhile needs nothing.
+        let astray = moves.iter().find_map(|it| {
+            let partitions = &described.get(&it.partition.topic)?.as_ref().ok()?.partitions;
+            let now = &partitions.get(usize::try_from(it.partition.partition).ok()?)?.replicas;
+            (*now != it.to).then(|| format!("{} is on {} and not on {}", it.partition, ids(now), ids(&it.to)))
+        });
+        match astray {
+            None => break,
+            Some(text) if Instant::now() >= end => {
+                return Err(Failure::new(format!("{text}, so its move was cancelled or changed")).advise(AGAIN).into());
+            }
+            Some(_) => sleep(PAUSE).await,
+        }
+    }
+    let partitions: Vec<TopicPartition> = moves.iter().map(|it| it.partition.clone()).collect();
+    let results = admin.elect_leaders(ElectionType::Preferred, Some(partitions.as_slice())).await?;
+    let failed = results.values().filter(|result| result.as_ref().is_err_and(|error| !error.is(ErrorCode::ElectionNotNeeded))).count();
+    if failed > 0 {
+        let partitions = counted(failed, "partition");
+        session.warn(format_args!("the preferred leader of {partitions} could not be elected; retry with kafka-leader-election"));
+    }
+    Ok(())
+}
+
+/// Returns an error if the brokers have got replicas since the plan was made.
+async fn check_empty(admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let placements = guard::placements(admin).await?;
+        match brokers.iter().try_for_each(|id| guard::check_empty(&placements, *id)) {
+            Ok(()) => return Ok(()),
+            Err(failure) if Instant::now() >= end => return Err(failure.advise(AGAIN).into()),
+            // The broker that has answered may not know the last move yet.
+            Err(_) => sleep(PAUSE).await,
+        }
+    }
+}
+
+/// Waits until the empty brokers have stopped, and unregisters them. A broker that still ran would
+/// go on serving old metadata.
+async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
+    let mut told = BTreeSet::new();
+    loop {
+        let running = Registered::of(admin).await?.running();
+        let awaited: Vec<i32> = brokers.iter().copied().filter(|id| running.contains(id)).collect();
+        if awaited.is_empty() {
+            break;
+        }
+        for id in awaited.into_iter().filter(|id| told.insert(*id)) {
+            session.warn(format_args!("broker {id} is empty; stop it now, and this command unregisters it"));
+        }
+        sleep(PAUSE).await;
+    }
+    check_empty(admin, brokers).await?;
+    for id in brokers {
+        let end = Instant::now() + PATIENCE;
+        let mut outcome = admin.unregister_broker(*id).await;
+        // The stopping node may still be the active controller, and refuse to unregister itself.
+        while outcome.as_ref().is_err_and(|error| error.is(ErrorCode::InvalidRequest)) && Instant::now() < end {
+            sleep(PAUSE).await;
+            outcome = admin.unregister_broker(*id).await;
+        }
+        match outcome {
+            Err(error) if error.is(ErrorCode::BrokerIdNotRegistered) => {}
+            // With ZooKeeper, a broker's registration ends when it stops.
+            Err(error) if error.is_unsupported_version() => {}
+            other => other?,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,112 @@
+//! `kafka-cluster scrub` has brokers verify all their batches now, waits for that and for the repairs,
+//! and shows what they have found. The scrubs go on if the tool is interrupted.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable};
+use ottla_cli::session::Session;
+use ottla_client::admin::Admin;
+use ottla_log::internal::damage::report::{self, DamageReport};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+const PAUSE: Duration = Duration::from_millis(200);
+/// A repair that has failed gets this many more pauses, because its source may be under repair too.
+const PAUSES_FOR_A_FAILED_REPAIR: u32 = 25;
+
+/// Scrubs the brokers `ids`, or all that run.
+pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> anyhow::Result<Exit> {
+    let running: Vec<i32> = admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.id).collect();
+    if let Some(id) = ids.iter().find(|id| !running.contains(id)) {
+        return Err(Failure::new(format!("broker {id} is not running"))
+            .advise("run 'kafka-cluster list-endpoints' to see the running brokers")
+            .into());
+    }
+    let mut before = BTreeMap::new();
+    for &id in if ids.is_empty() { &running } else { ids } {
+        let request = AlterReplicaLogDirsRequest { unknown_tagged_fields: report::request(), ..Default::default() };
+        match DamageReport::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) {
+            Some(report) => drop(before.insert(id, report)),
+            None if report_of(admin, id).await?.is_some() => {
+                return Err(refused(id).into());
+            }
+            None => session.warn(format_args!("broker {id} is not scrubbed: it is Apache Kafka, or an earlier ottla")),
+        }
+    }
+    if before.is_empty() {
+        return Err(Failure::new("no broker supports scrubbing")
+            .advise("use 'ottla check DIR' to check the directories of any broker")
+            .into());
+    }
+    let mut outcomes = Vec::new();
+    for (id, before) in before {
+        outcomes.push((id, outcome(admin, id, &before).await?));
+    }
+    print(session, &outcomes)?;
+    Ok(if outcomes.iter().all(|(_, outcome)| outcome.damaged.is_empty()) { Exit::SUCCESS } else { Exit::FAILURE })
+}
+
+fn refused(id: i32) -> Failure {
+    Failure::new(format!("broker {id} rejected the scrub")).advise("grant this user Alter on the cluster")
+}
+
+/// Returns `None` if the broker makes no reports.
+async fn report_of(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageReport>> {
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), unknown_tagged_fields: report::request() };
+    let response = admin.cluster().send_to(id, &request).await?;
+    if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+        return Err(refused(id).into());
+    }
+    Ok(DamageReport::from_fields(&response.unknown_tagged_fields))
+}
+
+/// Waits for the scrub that was requested after the report `before`. The counts in the result are those
+/// since then.
+async fn outcome(admin: &Admin, id: i32, before: &DamageReport) -> anyhow::Result<DamageReport> {
+    let mut pauses_left = PAUSES_FOR_A_FAILED_REPAIR;
+    loop {
+        let now = report_of(admin, id).await?.filter(|now| now.scrubs_requested > before.scrubs_requested);
+        let now = now.ok_or_else(|| Failure::new(format!("broker {id} has restarted during its scrub")).advise("run this again"))?;
+        if now.scrubs_answered > before.scrubs_requested && now.damaged.iter().all(|damaged| damaged.advice.is_some()) {
+            if now.damaged.is_empty() || pauses_left == 0 {
+                let (found, repaired) = (now.found.saturating_sub(before.found), now.repaired.saturating_sub(before.repaired));
+                return Ok(DamageReport {
+                    found,
+                    repaired,
+                    scrubbed_bytes: now.scrubbed_bytes.saturating_sub(before.scrubbed_bytes),
+                    ..now
+                });
+            }
+            pauses_left -= 1;
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+fn print(session: &mut Session, outcomes: &[(i32, DamageReport)]) -> anyhow::Result<()> {
+    if session.format() == Format::Json {
+        let broker = |(id, it): &(i32, DamageReport)| {
+            let damaged =
+                it.damaged.iter().map(|it| json!({"partition": it.partition, "description": it.description, "advice": it.advice}));
+            json!({"broker": id, "bytes": it.scrubbed_bytes, "found": it.found, "repaired": it.repaired, "damaged": damaged.collect::<Value>()})
+        };
+        return print_json(session, &outcomes.iter().map(broker).collect::<Value>());
+    }
+    let mut table = Table::new(["BROKER", "BYTES", "FOUND", "REPAIRED", "DAMAGED"].map(number));
+    for (id, it) in outcomes {
+        let counts = [it.scrubbed_bytes, it.found, it.repaired, it.damaged.len() as u64];
+        table.row([id.to_string()].into_iter().chain(counts.map(|count| count.to_string())).map(TableCell::from).collect::<Vec<_>>());
+    }
+    table.print(session)?;
+    for (id, outcome) in outcomes {
+        for damaged in &outcome.damaged {
+            let text = format!("broker {id}: {}; {}", damaged.description, damaged.advice.as_deref().unwrap_or_default());
+            session.warn(format_args!("{}", printable(&text)));
+        }
+    }
+    Ok(())
+}

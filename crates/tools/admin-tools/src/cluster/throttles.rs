@@ -1,0 +1,341 @@
+//! The throttles of `add-broker`, `drain`, `decommission` and `rebalance`, which remove only what
+//! they have set.
+//!
+//! A command may be killed and run again on another machine, so it finds its throttles by their
+//! [`marks`].
+//!
+//! Invariant: the marks are written before a rate, and removed after it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_balance::marks::{self, DIRECTORY, FOLLOWER, LEADER, LISTS, OF_REBALANCING, OF_RESIZING, SIDES, Side, is_own, mark, numbers};
+use ottla_cli::brokers::{Registered, down};
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_client::ClientError;
+use ottla_client::admin::{
+    Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource, TopicPartitionReplica,
+};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::time::Instant;
+
+use crate::moves::start::PATIENCE;
+use crate::moves::summary::Move;
+
+/// The topics that take no throttle from `rebalance`, which goes on with the others.
+pub(super) type Refusals = BTreeMap<String, ClientError>;
+
+/// The throttled replicas, by topic and config.
+type Lists = BTreeMap<(String, &'static str), BTreeSet<String>>;
+
+type Changes = BTreeMap<ConfigResource, Vec<AlterConfigOp>>;
+
+/// Returns the rate that an own entry of this list marks as the command's too.
+fn rate_of(list: &str, entry: &str) -> Option<(i32, Side)> {
+    let (_, broker) = entry.split_once(':')?;
+    broker.parse().ok().zip(SIDES.into_iter().find(|side| side.replicas == list && side.mark == mark(broker)))
+}
+
+pub(super) fn broker(id: i32) -> ConfigResource {
+    ConfigResource::new(ConfigResourceType::Broker, id.to_string())
+}
+
+fn change(changes: &mut Changes, resource: ConfigResource, name: &str, type_: AlterConfigOpType, value: Option<String>) {
+    changes.entry(resource).or_default().push(AlterConfigOp { name: name.to_owned(), type_, value });
+}
+
+/// Changes configs. A topic may have been deleted meanwhile.
+async fn alter(admin: &Admin, changes: &Changes) -> Result<(), ClientError> {
+    let mut errors = admin.incremental_alter_configs(changes, false).await.into_values().filter_map(Result::err);
+    errors.find(|error| !error.is(ErrorCode::UnknownTopicOrPartition)).map_or(Ok(()), Err)
+}
+
+/// Returns the lists that are not empty, of the topics whose configs the user may read.
+async fn lists(admin: &Admin, topics: BTreeSet<&str>) -> Result<Lists, ClientError> {
+    let topics: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
+    let names = LISTS.map(str::to_owned);
+    let mut lists = Lists::new();
+    for (topic, configs) in admin.describe_configs(&topics, Some(names.as_slice()), false, false).await {
+        let configs = match configs {
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::TopicAuthorizationFailed) => continue,
+            other => other?,
+        };
+        for list in LISTS {
+            let value = configs.iter().find(|config| config.name == list).and_then(|config| config.value.as_deref());
+            for entry in marks::entries(value.unwrap_or_default()) {
+                lists.entry((topic.name.clone(), list)).or_default().insert(entry.to_owned());
+            }
+        }
+    }
+    Ok(lists)
+}
+
+/// The throttles that this command or an interrupted one has set.
+#[derive(Debug, Default)]
+pub(super) struct Throttles {
+    owner: &'static str,
+    /// The limit of each broker in bytes per second.
+    rate: Option<u64>,
+    own: Lists,
+    /// The rates that somebody else has set. They stay as they are.
+    foreign_rates: BTreeSet<(i32, Side)>,
+    /// The values that the command has given each rate. A broker shows one for a moment after it was
+    /// replaced or deleted.
+    own_values: BTreeMap<(i32, Side), BTreeSet<String>>,
+    /// When a rate was deleted. Brokers show it a moment longer; after that the same value is a person's.
+    deleted_at: BTreeMap<(i32, Side), Instant>,
+    /// The rates that have this run's value.
+    written: BTreeSet<(i32, Side)>,
+    /// The brokers of which the user knows that they are down with a rate.
+    told_down: BTreeSet<i32>,
+}
+
+impl Throttles {
+    fn of(owner: &'static str, mut lists: Lists, rate: Option<u64>) -> Throttles {
+        lists.values_mut().for_each(|entries| entries.retain(|entry| is_own(owner, entry)));
+        lists.retain(|_, entries| !entries.is_empty());
+        Throttles { owner, rate, own: lists, ..Throttles::default() }
+    }
+
+    /// Reads what is set on the brokers and on `topics`. Returns an error if `moves` cannot get the
+    /// rate.
+    pub(super) async fn read(
+        session: &mut Session,
+        admin: &Admin,
+        topics: BTreeSet<&str>,
+        moves: &[Move],
+        rate: Option<u64>,
+    ) -> anyhow::Result<Throttles> {
+        let lists = lists(admin, topics).await?;
+        for ((topic, list), entries) in &lists {
+            if rate.is_some() && entries.contains("*") && moves.iter().any(|it| it.partition.topic == *topic) {
+                let failure = Failure::new(format!("topic '{topic}' already has a throttle, {list}=*"));
+                return Err(failure.advise("delete that config, or omit --throttle and set the rates with kafka-configs").into());
+            }
+        }
+        let mut throttles = Throttles::of(OF_RESIZING, lists, rate);
+        if rate.is_some() && !moves.is_empty() {
+            let running = Registered::of(admin).await?.running();
+            throttles.read_rates(session, admin, running.into_iter().flat_map(|id| [(id, LEADER), (id, FOLLOWER)]).collect_set()).await?;
+        }
+        Ok(throttles)
+    }
+
+    /// Reads what an earlier `rebalance` has left on `topics`.
+    pub(super) async fn of_rebalancing(admin: &Admin, topics: BTreeSet<&str>, rate: u64) -> Result<Throttles, ClientError> {
+        Ok(Throttles::of(OF_REBALANCING, lists(admin, topics).await?, Some(rate)))
+    }
+
+    /// Finds out which of these rates somebody else has set, and says so once.
+    async fn read_rates(&mut self, session: &mut Session, admin: &Admin, rates: BTreeSet<(i32, Side)>) -> Result<(), ClientError> {
+        for (key, _) in self.deleted_at.extract_if(.., |_, at| at.elapsed() > PATIENCE) {
+            self.own_values.remove(&key);
+        }
+        let (marked, names) = (self.own_rates(), SIDES.map(|side| side.rate.to_owned()));
+        let brokers: Vec<ConfigResource> = rates.iter().map(|(id, _)| *id).collect_set().into_iter().map(broker).collect();
+        let described = admin.describe_configs(&brokers, Some(names.as_slice()), false, false).await;
+        for key @ (id, side) in rates {
+            let Some(configs) = described.get(&broker(id)) else { continue };
+            let config = configs.as_ref().map_err(ClientError::clone)?.iter().find(|config| config.name == side.rate);
+            // Only the rate of directories can also be set in the file, or for all brokers.
+            let is_set = |source: ConfigSource| {
+                source == ConfigSource::DynamicBrokerConfig || (side == DIRECTORY && source != ConfigSource::DefaultConfig)
+            };
+            let value = config.filter(|config| is_set(config.source)).map(|config| config.value.clone().unwrap_or_default());
+            // The controller's balancer yields to any other rate, and sets its own again afterwards.
+            let Some(value) = value.filter(|value| mark(value) != marks::OF_CONTROLLER) else {
+                self.foreign_rates.remove(&key);
+                self.written.remove(&key);
+                continue;
+            };
+            if marked.contains(&key) {
+                self.own_values.entry(key).or_insert_with(|| BTreeSet::from([value.clone()]));
+            }
+            if self.own_values.get(&key).is_some_and(|values| values.contains(&value)) {
+                self.foreign_rates.remove(&key);
+            } else if self.foreign_rates.insert(key) {
+                session.warn(format_args!("broker {id} has its own {}, which overrides --throttle", side.rate));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.own.is_empty()
+    }
+
+    /// Returns the brokers that the command's entries name.
+    pub(super) fn brokers(&self) -> BTreeSet<i32> {
+        self.own.values().flatten().filter_map(|entry| numbers(entry)).map(|(_, id)| id).collect_set()
+    }
+
+    /// Returns whether the command has marked the copy of a partition on a broker.
+    pub(super) fn has_marked(&self, partition: &TopicPartition, id: i32) -> bool {
+        let entries = self.own.get(&(partition.topic.clone(), FOLLOWER.replicas));
+        entries.into_iter().flatten().any(|entry| numbers(entry) == Some((partition.partition, id)))
+    }
+
+    fn own_rates(&self) -> BTreeSet<(i32, Side)> {
+        self.own.iter().flat_map(|((_, list), entries)| entries.iter().filter_map(move |entry| rate_of(list, entry))).collect_set()
+    }
+
+    /// Does the same as [`Throttles::set`] for a command that runs long, so that people may have set
+    /// rates since it began.
+    pub(super) async fn set_checked(
+        &mut self,
+        session: &mut Session,
+        admin: &Admin,
+        moves: &[Move],
+        shifts: &[TopicPartitionReplica],
+    ) -> Result<Refusals, ClientError> {
+        let (running, mut rates) = (Registered::of(admin).await?.running(), self.own_rates());
+        rates.extend(throttled(moves, shifts).into_iter().map(|(_, id, side)| (id, side)));
+        rates.retain(|(id, _)| running.contains(id));
+        self.read_rates(session, admin, rates).await?;
+        self.set(admin, moves, shifts).await
+    }
+
+    /// Limits the copies of these moves, and of the `shifts` between directories. A broker that is down
+    /// cannot take a rate, and needs none.
+    pub(super) async fn set(&mut self, admin: &Admin, moves: &[Move], shifts: &[TopicPartitionReplica]) -> Result<Refusals, ClientError> {
+        let mut refusals = Refusals::new();
+        let Some(rate) = self.rate else { return Ok(refusals) };
+        let running = Registered::of(admin).await?.running();
+        let mut new = Lists::new();
+        for (partition, id, side) in throttled(moves, shifts).into_iter().filter(|(_, id, _)| running.contains(id)) {
+            let mark = if self.foreign_rates.contains(&(id, side)) { "" } else { side.mark };
+            new.entry((partition.topic.clone(), side.replicas))
+                .or_default()
+                .insert(format!("{}{}:{mark}{id}", self.owner, partition.partition));
+        }
+        let mut topics = Changes::new();
+        for ((topic, list), entries) in new {
+            // Brokers do not append an entry that the list has.
+            let value = entries.iter().map(String::as_str).collect::<Vec<_>>().join(",");
+            change(&mut topics, ConfigResource::topic(&topic), list, AlterConfigOpType::Append, Some(value));
+            self.own.entry((topic, list)).or_default().extend(entries);
+        }
+        for (topic, result) in admin.incremental_alter_configs(&topics, false).await {
+            let Some(error) = result.err().filter(|error| !error.is(ErrorCode::UnknownTopicOrPartition)) else { continue };
+            if self.owner != OF_REBALANCING || !(error.is(ErrorCode::TopicAuthorizationFailed) || error.is(ErrorCode::PolicyViolation)) {
+                return Err(error);
+            }
+            self.own.retain(|(name, _), _| *name != topic.name);
+            refusals.insert(topic.name, error);
+        }
+        let (mut brokers, mut rates) = (Changes::new(), self.own_rates());
+        rates.retain(|key| running.contains(&key.0) && !self.foreign_rates.contains(key) && !self.written.contains(key));
+        for &(id, side) in &rates {
+            change(&mut brokers, broker(id), side.rate, AlterConfigOpType::Set, Some(rate.to_string()));
+            self.deleted_at.remove(&(id, side));
+            self.own_values.entry((id, side)).or_default().insert(rate.to_string());
+        }
+        alter(admin, &brokers).await?;
+        self.written.append(&mut rates);
+        Ok(refusals)
+    }
+
+    /// Removes the command's throttles. The marks of a broker that is down stay for the next run,
+    /// unless it is `leaving` the cluster.
+    pub(super) async fn clear(&mut self, session: &mut Session, admin: &Admin, leaving: &[i32]) -> Result<(), ClientError> {
+        self.clear_except(session, admin, leaving, Lists::new()).await
+    }
+
+    /// Removes the throttles of all partitions but the `moving` ones. With `keeps_rates` it leaves each
+    /// rate and one mark for it, because the moves of others may rely on them.
+    pub(super) async fn release(
+        &mut self,
+        session: &mut Session,
+        admin: &Admin,
+        moving: &BTreeSet<TopicPartition>,
+        keeps_rates: bool,
+    ) -> Result<(), ClientError> {
+        let (mut kept, mut rates) = (self.own.clone(), BTreeSet::new());
+        for ((topic, list), entries) in &mut kept {
+            let moves =
+                |entry: &str| numbers(entry).is_some_and(|(number, _)| moving.contains(&TopicPartition::new(topic.as_str(), number)));
+            entries.retain(|entry| moves(entry) || (keeps_rates && rate_of(list, entry).is_some_and(|rate| rates.insert(rate))));
+        }
+        self.clear_except(session, admin, &[], kept).await
+    }
+
+    async fn clear_except(&mut self, session: &mut Session, admin: &Admin, leaving: &[i32], mut kept: Lists) -> Result<(), ClientError> {
+        kept.retain(|_, entries| !entries.is_empty());
+        if kept == self.own {
+            return Ok(());
+        }
+        let registered = Registered::of(admin).await?;
+        let (running, mut rates) = (registered.running(), self.own_rates());
+        for ((_, list), entries) in &kept {
+            entries.iter().filter_map(|entry| rate_of(list, entry)).for_each(|rate| _ = rates.remove(&rate));
+        }
+        self.told_down.retain(|id| registered.is_down(*id));
+        let mut waiting: BTreeSet<(i32, Side)> = rates.iter().copied().filter(|(id, _)| registered.is_down(*id)).collect_set();
+        rates.retain(|(id, _)| running.contains(id));
+        self.read_rates(session, admin, rates.clone()).await?;
+        let mut brokers = Changes::new();
+        for (id, side) in rates.difference(&self.foreign_rates) {
+            change(&mut brokers, broker(*id), side.rate, AlterConfigOpType::Delete, None);
+        }
+        self.written.retain(|rate| !rates.contains(rate));
+        alter(admin, &brokers).await?;
+        self.deleted_at.extend(rates.iter().map(|rate| (*rate, Instant::now())));
+        for id in waiting.iter().map(|(id, _)| *id).filter(|id| self.told_down.insert(*id)) {
+            // Only a broker itself takes a change of its configs.
+            session.warn(down(id).advise(if leaving.contains(&id) {
+                "its throttle rate remains but has no effect; if you reuse its id, delete the rate with kafka-configs"
+            } else {
+                "run this command again when it is back, to remove its throttle"
+            }));
+        }
+        waiting.retain(|(id, _)| !leaving.contains(id));
+        for (key, entries) in &self.own {
+            for entry in entries.iter().filter(|entry| rate_of(key.1, entry).is_some_and(|rate| waiting.remove(&rate))) {
+                kept.entry(key.clone()).or_default().insert(entry.clone());
+            }
+        }
+        let changed: Vec<_> = self.own.iter().filter(|(key, entries)| kept.get(*key) != Some(*entries)).collect();
+        let now = lists(admin, changed.iter().map(|((topic, _), _)| topic.as_str()).collect_set()).await?;
+        let mut topics = Changes::new();
+        for (key, entries) in changed {
+            let (topic, stay) = (ConfigResource::topic(&key.0), kept.get(key));
+            if stay.is_none() && now.get(key).into_iter().flatten().all(|entry| is_own(self.owner, entry)) {
+                change(&mut topics, topic, key.1, AlterConfigOpType::Delete, None);
+            } else {
+                let gone: Vec<&str> =
+                    entries.iter().filter(|entry| stay.is_none_or(|stay| !stay.contains(*entry))).map(String::as_str).collect();
+                change(&mut topics, topic, key.1, AlterConfigOpType::Subtract, Some(gone.join(",")));
+            }
+        }
+        alter(admin, &topics).await?;
+        self.own = kept;
+        Ok(())
+    }
+}
+
+/// Returns each replica that sends or receives a copy.
+fn throttled<'a>(moves: &'a [Move], shifts: &'a [TopicPartitionReplica]) -> Vec<(&'a TopicPartition, i32, Side)> {
+    let mut all: Vec<_> = shifts.iter().map(|it| (&it.topic_partition, it.broker_id, DIRECTORY)).collect();
+    for one in moves {
+        all.extend(marks::senders_and_receivers(&one.from, &one.to).into_iter().map(|(id, side)| (&one.partition, id, side)));
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_leading_zeros_say_whose_an_entry_and_a_rate_are() {
+        let entries = ["0:1", "10:0", "*", ":", "é:1", "00:1", "07:00", "000:1", "007:1"];
+        let of = |owner| entries.into_iter().filter(|entry| is_own(owner, entry)).collect::<Vec<_>>();
+        assert_eq!([of(OF_RESIZING), of(OF_REBALANCING)], [["00:1", "07:00"], ["000:1", "007:1"]]);
+        assert_eq!(
+            ["00:0", "00:10", "00:00", "07:03", "007:003"].map(|entry| rate_of(FOLLOWER.replicas, entry)),
+            [None, None, Some((0, FOLLOWER)), Some((3, FOLLOWER)), Some((3, DIRECTORY))]
+        );
+    }
+}

@@ -1,0 +1,18 @@
+//! Turns the entries of a DescribeConfigs response into a map.
+
+use std::collections::BTreeMap;
+
+use ottla_client::admin::{ConfigEntry, ConfigSource};
+use ottla_wire::internal::Collect;
+
+pub type Configs = BTreeMap<String, String>;
+
+pub fn values(entries: &[ConfigEntry]) -> Configs {
+    entries.iter().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
+}
+
+/// Returns the configs that are set on the topic itself.
+pub fn own_values(entries: &[ConfigEntry]) -> Configs {
+    let own = entries.iter().filter(|entry| entry.source == ConfigSource::DynamicTopicConfig);
+    own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
+}

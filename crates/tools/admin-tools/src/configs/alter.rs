@@ -1,0 +1,210 @@
+//! Runs `--alter` for topics, brokers and their loggers, groups and client metrics subscriptions.
+//!
+//! Invariant: with `--dry-run` every request that could change something only asks whether it would
+//! work.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::outcome::Outcome;
+use ottla_cli::session::Session;
+use ottla_cli::{brokers, java_exception};
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType};
+use ottla_log::internal::unapplied;
+use ottla_wire::common::suggest;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use serde_json::{Map, Value, json};
+
+use super::changes::Changes;
+use super::dead_letters::warn_of_unusable_queue;
+use super::entity::EntityType;
+use super::known;
+use super::options::Request;
+use crate::losses;
+
+const TOO_OLD: &str = "The INCREMENTAL_ALTER_CONFIGS API is not supported by the cluster. The API is supported starting from version 2.3.0. \
+     You may want to use an older version of this tool to interact with your cluster, or upgrade your brokers to version 2.3.0 or newer to \
+     avoid this error.";
+
+/// Returns the sentence that reports a change. An empty name means the defaults of all entities.
+pub(super) fn completed(type_: EntityType, name: &str) -> String {
+    match name {
+        "" => format!("Completed updating default config for {} in the cluster.", type_.name()),
+        _ => format!("Completed updating config for {} {name}.", type_.singular()),
+    }
+}
+
+/// Returns the sentence that precedes the list of changes in a dry run.
+pub(super) fn can_be_updated(type_: EntityType, name: &str) -> String {
+    match name {
+        "" => format!("The default config for {} can be updated:", type_.name()),
+        _ => format!("The config for {} {name} can be updated:", type_.key()),
+    }
+}
+
+/// Changes the configs of every entity that the request names.
+pub(super) async fn alter(session: &mut Session, request: &Request, changes: &Changes, admin: &Admin) -> anyhow::Result<Exit> {
+    let type_ = request.type_();
+    let Some(resource_type) = type_.resource_type() else { return Ok(Exit::SUCCESS) };
+    let mut changes = changes.clone();
+    let names: Vec<&String> = request.targets.iter().flatten().collect();
+    brokers::require(session, admin, names.iter().filter_map(|name| type_.node_id(name))).await?;
+    for name in &names {
+        if type_ == EntityType::BrokerLoggers {
+            check_loggers(session, &ConfigResource::new(resource_type, *name), &mut changes, admin).await?;
+        } else if !session.compat() {
+            check_names(session, admin, type_, name, &changes).await?;
+        }
+    }
+    let resources: Vec<ConfigResource> = names.iter().map(|name| ConfigResource::new(resource_type, *name)).collect();
+    let mut before = match request.dry_run {
+        true => admin.describe_configs(&resources, None, false, false).await,
+        false => BTreeMap::new(),
+    };
+    let ops = ops(&changes);
+    if request.asks && !losses::confirm(session, admin, &resources, &ops).await? {
+        return Ok(Exit::FAILURE);
+    }
+    let alterations = resources.iter().map(|resource| (resource.clone(), ops.clone())).collect_map();
+    let mut results = session.with_progress("Changing configs", admin.incremental_alter_configs(&alterations, request.dry_run)).await;
+    if resource_type == ConfigResourceType::Group && !session.compat() && results.values().any(Result::is_ok) {
+        warn_of_unusable_queue(session, admin, &changes).await;
+    }
+    let mut outcome = Outcome::of(resources.len());
+    for resource in &resources {
+        let name = &resource.name;
+        if let Some(Err(error)) = results.remove(resource) {
+            outcome.failed(session, name, explained(session, type_, &changes, error))?;
+            continue;
+        }
+        if resource_type == ConfigResourceType::Broker && !session.compat() {
+            let written = changes.set.iter().chain(&changes.appended);
+            for warning in written.flat_map(|(config, value)| unapplied::warnings(name, config, value)).collect_set() {
+                session.warn(warning);
+            }
+        }
+        let shown = session.shown(name);
+        let text = match before.remove(resource) {
+            Some(before) => format!("{}{}", can_be_updated(type_, &shown), differences(type_, &changes, &before.unwrap_or_default())),
+            None => completed(type_, &shown),
+        };
+        let entity = type_.document(name);
+        let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": document(type_, &changes)});
+        outcome.done(session, Some(&text), document)?;
+    }
+    outcome.finish(session)
+}
+
+fn ops(changes: &Changes) -> Vec<AlterConfigOp> {
+    let with_values = |configs: &BTreeMap<String, String>, type_| -> Vec<AlterConfigOp> {
+        configs.iter().map(|(name, value)| AlterConfigOp { name: name.clone(), type_, value: Some(value.clone()) }).collect()
+    };
+    let deletions = changes.deleted.iter().map(|name| AlterConfigOp { name: name.clone(), type_: AlterConfigOpType::Delete, value: None });
+    deletions
+        .chain(with_values(&changes.set, AlterConfigOpType::Set))
+        .chain(with_values(&changes.appended, AlterConfigOpType::Append))
+        .chain(with_values(&changes.subtracted, AlterConfigOpType::Subtract))
+        .collect()
+}
+
+/// Returns an error for a name that resembles that of a known config, if the cluster does not know
+/// the name either.
+async fn check_names(session: &mut Session, admin: &Admin, type_: EntityType, name: &str, changes: &Changes) -> anyhow::Result<()> {
+    let mut slips = changes.names().filter_map(|name| known::suggestion(type_, name).map(|near| (name, near))).peekable();
+    let (Some(resource_type), Some(_)) = (type_.resource_type(), slips.peek()) else { return Ok(()) };
+    let resource = ConfigResource::new(resource_type, name);
+    // If the cluster cannot describe the resource, the change itself will report the error.
+    let described = admin.describe_configs(std::slice::from_ref(&resource), None, false, false).await.remove(&resource);
+    let Some(Ok(entries)) = described else { return Ok(()) };
+    for (name, near) in slips.filter(|(name, _)| !entries.iter().any(|entry| entry.name == **name)) {
+        if resource_type != ConfigResourceType::Broker {
+            let failure = Failure::new(format!("Unknown {} config name: {name}", type_.singular()));
+            let code =
+                if resource_type == ConfigResourceType::ClientMetrics { ErrorCode::InvalidRequest } else { ErrorCode::InvalidConfig };
+            let failure = failure.with_code(code);
+            return Err(failure.advise(format!("did you mean '{near}'?")).into());
+        }
+        session.warn(format_args!("{name} is not a Kafka config; did you mean '{near}'?"));
+        if !session.confirm(&format!("Set {name} anyway?"), false)? {
+            return Err(Failure::new("nothing was changed").into());
+        }
+    }
+    Ok(())
+}
+
+/// Returns an error for loggers that the broker does not have. Levels may be written in lower case.
+async fn check_loggers(session: &Session, resource: &ConfigResource, changes: &mut Changes, admin: &Admin) -> anyhow::Result<()> {
+    let described = admin.describe_configs(std::slice::from_ref(resource), None, false, false).await.remove(resource);
+    let entries = described.unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
+    let entries = entries.map_err(|error| if session.compat() { java_exception::thrown(error) } else { error.into() })?;
+    let loggers: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
+    let unknown: Vec<&str> =
+        changes.deleted.iter().chain(changes.set.keys()).map(String::as_str).filter(|name| !loggers.contains(name)).collect();
+    if let Some(first) = unknown.first() {
+        let failure = Failure::new(format!("Invalid broker logger(s): {}", unknown.join(",")));
+        return Err(match suggest::closest(first, loggers.iter().copied()) {
+            Some(near) if !session.compat() => failure.advise(format!("did you mean '{near}'?")),
+            _ => failure,
+        }
+        .into());
+    }
+    if !session.compat() {
+        changes.set.values_mut().for_each(|level| level.make_ascii_uppercase());
+    }
+    Ok(())
+}
+
+/// Adds advice to an error if there is any.
+fn explained(session: &Session, type_: EntityType, changes: &Changes, error: ClientError) -> anyhow::Error {
+    if error.is_unsupported_version() {
+        return Failure::new(TOO_OLD).caused_by(&error).into();
+    }
+    if session.compat() {
+        return java_exception::thrown(error);
+    }
+    let advice = match error.code() {
+        Some(ErrorCode::InvalidConfig) => {
+            changes.names().find_map(|name| known::suggestion(type_, name)).map(|near| format!("did you mean '{near}'?"))
+        }
+        Some(ErrorCode::InvalidRequest) if changes.set.keys().any(|name| changes.deleted.contains(name)) => {
+            Some("a config cannot be set and deleted at once".to_owned())
+        }
+        _ => None,
+    };
+    match advice {
+        Some(advice) => Failure::new(error.to_string()).caused_by(&error).advise(advice).into(),
+        None => error.into(),
+    }
+}
+
+fn shown(type_: EntityType, name: &str, value: &str) -> String {
+    if known::is_secret(type_, name) { "[hidden]".to_owned() } else { value.to_owned() }
+}
+
+/// Returns one line for each config with its value before and after the change.
+fn differences(type_: EntityType, changes: &Changes, before: &[ConfigEntry]) -> String {
+    let mut lines = String::new();
+    let mut line = |name: &str, after: &str| {
+        let entry = before.iter().find(|entry| entry.name == name);
+        let was = entry.and_then(|entry| entry.value.as_deref()).map_or("not set".to_owned(), |value| shown(type_, name, value));
+        let _ = write!(lines, "\n  {name}: {was} -> {after}");
+    };
+    changes.deleted.iter().for_each(|name| line(name, "the default"));
+    changes.set.iter().for_each(|(name, value)| line(name, &shown(type_, name, value)));
+    changes.appended.iter().for_each(|(name, value)| line(name, &format!("the same with {value}")));
+    changes.subtracted.iter().for_each(|(name, value)| line(name, &format!("the same without {value}")));
+    lines
+}
+
+/// Returns the changes as JSON. Each config has its new value, or null for the default, or the
+/// items that are added to or removed from a list.
+fn document(type_: EntityType, changes: &Changes) -> Value {
+    let mut configs: Map<String, Value> = changes.deleted.iter().map(|name| (name.clone(), Value::Null)).collect();
+    configs.extend(changes.set.iter().map(|(name, value)| (name.clone(), shown(type_, name, value).into())));
+    configs.extend(changes.appended.iter().map(|(name, value)| (name.clone(), json!({"appended": value}))));
+    configs.extend(changes.subtracted.iter().map(|(name, value)| (name.clone(), json!({"subtracted": value}))));
+    configs.into()
+}

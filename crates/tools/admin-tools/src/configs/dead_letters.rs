@@ -1,0 +1,44 @@
+//! Warns when a share group names a dead letter queue that cannot take letters. The brokers accept
+//! the name, and only their log tells of the mistake when the first record is rejected.
+
+use ottla_cli::session::Session;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::changes::Changes;
+
+const NAME: &str = "errors.deadletterqueue.topic.name";
+const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
+const GROUP_ENABLE: &str = "errors.deadletterqueue.group.enable";
+
+pub(super) async fn warn_of_unusable_queue(session: &mut Session, admin: &Admin, changes: &Changes) {
+    if let Some(queue) = changes.set.get(NAME).filter(|queue| !queue.is_empty())
+        && let Some(problem) = problem(admin, queue).await
+    {
+        session.warn(format_args!("topic '{queue}' cannot take dead letters, because {problem}"));
+    }
+}
+
+/// Judges only by the configs that the user may read.
+async fn problem(admin: &Admin, queue: &str) -> Option<String> {
+    let id = admin.describe_cluster(false).await.ok()?.brokers.first()?.id;
+    let broker = describe(admin, ConfigResource::new(ConfigResourceType::Broker, id.to_string())).await?.unwrap_or_default();
+    if let Some(prefix) = value(&broker, PREFIX).filter(|prefix| !queue.starts_with(*prefix)) {
+        return Some(format!("its name must begin with '{prefix}' ({PREFIX})"));
+    }
+    match describe(admin, ConfigResource::topic(queue)).await? {
+        Ok(topic) => (value(&topic, GROUP_ENABLE)? == "false").then(|| format!("it lacks {GROUP_ENABLE}=true")),
+        Err(error) => (error.is(ErrorCode::UnknownTopicOrPartition) && value(&broker, AUTO_CREATE)? == "false")
+            .then(|| format!("it does not exist; create it with {GROUP_ENABLE}=true")),
+    }
+}
+
+async fn describe(admin: &Admin, resource: ConfigResource) -> Option<Result<Vec<ConfigEntry>, ClientError>> {
+    admin.describe_configs(std::slice::from_ref(&resource), None, false, false).await.remove(&resource)
+}
+
+fn value<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
+    entries.iter().find(|entry| entry.name == name)?.value.as_deref()
+}

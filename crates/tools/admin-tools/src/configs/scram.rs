@@ -1,0 +1,178 @@
+//! The SCRAM credentials of users: parses `--add-config
+//! SCRAM-SHA-256=[iterations=8192,password=…]`, and reads passwords from other places.
+//!
+//! Invariant: a password is never printed.
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_cli::{java_exception, secret};
+use ottla_client::ApiError;
+use ottla_client::admin::UserScramCredentialAlteration;
+use ottla_wire::common::scram::Mechanism;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::changes::Changes;
+
+const DEFAULT_ITERATIONS: i32 = 4096;
+const EMPTY_PASSWORD: &str = "Password must not be empty";
+
+/// The parsed value of a mechanism.
+struct Credential<'a> {
+    iterations: i32,
+    password: Option<&'a str>,
+}
+
+/// Returns the value with its password hidden, even if the word `password` is misspelt.
+fn without_password(value: &str) -> String {
+    let shown = |part: &str| match part.split_once('=') {
+        Some(("iterations", _)) => part.to_owned(),
+        Some((name, _)) => format!("{name}=[hidden]"),
+        None => "[hidden]".to_owned(),
+    };
+    value.split(',').map(shown).collect::<Vec<_>>().join(",")
+}
+
+/// Parses the value of a mechanism by Kafka's rule: `password=…`, or `iterations=N,password=…`.
+fn parse_as_kafka(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
+    let with_iterations = value.strip_prefix("iterations=").and_then(|rest| {
+        let (iterations, password) = rest.split_once(",password=")?;
+        let digits = iterations.strip_prefix('-').unwrap_or(iterations);
+        digits.bytes().all(|byte| byte.is_ascii_digit()).then_some((iterations, password))
+    });
+    let (iterations, password) = match (with_iterations, value.strip_prefix("password=")) {
+        (Some((iterations, password)), _) => (iterations, password),
+        (None, Some(password)) => ("-1", password),
+        (None, None) => {
+            let java_name = mechanism.name().replace('-', "_");
+            return Err(Failure::new(format!("Invalid credential property {java_name}={}", without_password(value))));
+        }
+    };
+    let iterations = match iterations {
+        "-1" => DEFAULT_ITERATIONS,
+        text => text.parse().map_err(|_| Failure::new(format!("For input string: \"{text}\"")))?,
+    };
+    Ok(Credential { iterations, password: Some(password) })
+}
+
+/// Parses the value of a mechanism. The password may be missing.
+fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
+    let name = mechanism.name();
+    let (before, password) = match value.split_once("password=") {
+        // Kafka takes all text after `password=` as the password. Hardly any user means that.
+        Some((_, password)) if password.contains(",iterations=") => {
+            let failure = Failure::new(format!("{name}: everything after password= is part of the password"));
+            return Err(failure.advise("write iterations=N before it, or keep the password in a --password-file"));
+        }
+        Some((before, password)) => (before, Some(password)),
+        None => (value, None),
+    };
+    let iterations = match before.trim_end_matches(',').trim() {
+        "" | "iterations=-1" => DEFAULT_ITERATIONS,
+        text => text.strip_prefix("iterations=").and_then(|count| count.trim().parse().ok()).ok_or_else(|| {
+            Failure::new(format!("{name}={} is not a credential", without_password(value)))
+                .advise(format!("write {name}=[iterations=8192,password=...]"))
+        })?,
+    };
+    if iterations > mechanism.max_iterations() {
+        return Err(Failure::new(format!("{iterations} iterations are too many for {name}"))
+            .advise(format!("the maximum is {}", mechanism.max_iterations())));
+    }
+    Ok(Credential { iterations, password })
+}
+
+/// Returns the changes of a user's credentials. Asks for a password if the command line has none,
+/// and returns `None` if the user did not want to type one.
+pub(super) fn alterations(
+    session: &mut Session,
+    options: &Options,
+    user: &str,
+    changes: &Changes,
+) -> anyhow::Result<Option<Vec<UserScramCredentialAlteration>>> {
+    let deleted = changes.deleted.iter().filter_map(|name| Mechanism::from_name(name));
+    let mut alterations: Vec<_> = deleted.map(|mechanism| UserScramCredentialAlteration::Deletion { mechanism }).collect();
+    let file = options.value("password-file")?;
+    // The password for all mechanisms that have none of their own.
+    let mut common: Option<String> = None;
+    for (name, value) in &changes.set {
+        let Some(mechanism) = Mechanism::from_name(name) else { continue };
+        let credential = if session.compat() { parse_as_kafka(mechanism, value)? } else { parse(mechanism, value)? };
+        let (iterations, fewest) = (credential.iterations, mechanism.min_iterations());
+        if iterations < fewest {
+            return Err(Failure::new(format!("Iterations {iterations} is less than the minimum {fewest} required for {name}")).into());
+        }
+        let password = match (credential.password, &common) {
+            (Some(_), _) if file.is_some() => {
+                return Err(Failure::new("the password is given twice: in --add-config and in --password-file").into());
+            }
+            (Some(password), _) => password.to_owned(),
+            (None, Some(password)) => password.clone(),
+            (None, None) => {
+                let password = match file {
+                    Some(path) => Some(secret::from_file(path)?),
+                    None => secret::ask(session, &format!("Password for {user}"))?,
+                };
+                let Some(password) = password else { return Ok(None) };
+                common.insert(password).clone()
+            }
+        };
+        if password.is_empty() {
+            return Err(match session.compat() {
+                // In Kafka the client refuses an empty password, not the tool.
+                true => java_exception::thrown(ApiError::new(ErrorCode::UnacceptableCredential, Some(EMPTY_PASSWORD.to_owned())).into()),
+                false => Failure::new(EMPTY_PASSWORD).into(),
+            });
+        }
+        alterations.push(UserScramCredentialAlteration::Upsertion { mechanism, iterations, password });
+    }
+    Ok(Some(alterations))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn both(value: &str) -> [Result<(i32, Option<String>), String>; 2] {
+        [parse_as_kafka, parse].map(|parse| {
+            let credential = parse(Mechanism::ScramSha256, value);
+            credential.map(|it| (it.iterations, it.password.map(str::to_owned))).map_err(|failure| failure.to_string())
+        })
+    }
+
+    #[test]
+    fn credentials_have_a_password_and_may_have_iterations() {
+        for (value, iterations, password) in [
+            ("password=p,=q", 4096, "p,=q"),
+            ("iterations=8192,password=p", 8192, "p"),
+            ("iterations=-1,password=p", 4096, "p"),
+            ("iterations=5,password=a,password=b", 5, "a,password=b"),
+        ] {
+            let expected = Ok((iterations, Some(password.to_owned())));
+            assert_eq!(both(value), [expected.clone(), expected], "{value}");
+        }
+    }
+
+    #[test]
+    fn a_password_may_be_left_out_and_is_never_told() {
+        let [kafkas, ours] = both("iterations=8192");
+        assert_eq!(kafkas.unwrap_err(), "Invalid credential property SCRAM_SHA_256=iterations=8192");
+        assert_eq!(ours, Ok((8192, None)));
+        let [kafkas, ours] = both("pasword=p");
+        assert_eq!(kafkas.unwrap_err(), "Invalid credential property SCRAM_SHA_256=pasword=[hidden]");
+        assert_eq!(
+            ours.unwrap_err(),
+            "SCRAM-SHA-256=pasword=[hidden] is not a credential; write SCRAM-SHA-256=[iterations=8192,password=...]"
+        );
+        assert_eq!(both("iterations=,password=p")[0], Err("For input string: \"\"".to_owned()));
+    }
+
+    #[test]
+    fn iterations_that_would_become_part_of_the_password_are_refused() {
+        let [kafkas, ours] = both("password=p,iterations=8192");
+        assert_eq!(kafkas, Ok((4096, Some("p,iterations=8192".to_owned()))));
+        assert!(
+            ours.unwrap_err()
+                .starts_with("SCRAM-SHA-256: everything after password= is part of the password; write iterations=N before it")
+        );
+    }
+}

@@ -1,0 +1,29 @@
+//! Runs `--delete` and `--delete-offsets`.
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
+use ottla_client::admin::Admin;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use crate::group_tools::{Kind, delete_offsets, deletion, explain, group_ids};
+
+pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Admin, servers: &str) -> anyhow::Result<Exit> {
+    let ids = group_ids(session, options, admin, Kind::Consumer).await?;
+    if options.is_short() && !options.has("all-groups") {
+        // In `groups delete readers orders` the user may mean only the offsets for a topic.
+        for (id, description) in admin.describe_consumer_groups(&ids).await {
+            if let Err(error) = description
+                && error.is(ErrorCode::GroupIdNotFound)
+            {
+                return Err(explain(admin, Kind::Consumer, &id, error).await);
+            }
+        }
+    }
+    deletion::run(session, options, (admin, servers), Kind::Consumer, &ids, "all committed offsets").await
+}
+
+pub(super) async fn offsets(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+    let group = options.value("group")?.unwrap_or_default().to_owned();
+    delete_offsets::of_topics(session, options, admin, Kind::Consumer, &group, &options.values("topic")).await
+}

@@ -1,0 +1,283 @@
+//! Shows the offsets and the lag of a group.
+//!
+//! Source: `ConsumerGroupCommand.printOffsets`.
+
+use std::cmp::Reverse;
+
+use ottla_cli::output::{Cut, MISSING, Table, TableCell, Tone, number, or_missing, pad, paint, pieces, printable, text, widest, wrapped};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::SharedSort;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::group_status::{GroupStatus, PartitionStatus, duration_text};
+use crate::group_tools::lag::{heading, lag_tone};
+
+/// A group with the figures of Kafka's tool.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct GroupOffsets<'a> {
+    group: &'a str,
+    state: &'a str,
+    /// `None` if the lag of some partitions is unknown, and the others have none.
+    total_lag: Option<i64>,
+    /// Whether `total_lag` is a number that leaves out some partitions.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lag_is_partial: bool,
+    #[serde(flatten)]
+    status: Option<Value>,
+    partitions: Vec<PartitionOffsets<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PartitionOffsets<'a> {
+    topic: &'a str,
+    partition: i32,
+    leader_epoch: Option<i32>,
+    current_offset: Option<i64>,
+    log_end_offset: Option<i64>,
+    lag: Option<i64>,
+    /// The member that reads the partition.
+    consumer_id: Option<&'a str>,
+    host: Option<&'a str>,
+    client_id: Option<&'a str>,
+    #[serde(flatten)]
+    status: Option<Value>,
+}
+
+impl GroupOffsets<'_> {
+    pub(crate) fn new(group: &GroupStatus, kafkas_order: bool) -> GroupOffsets<'_> {
+        let partitions = partitions(group, kafkas_order).into_iter().map(|(partition, it)| PartitionOffsets {
+            topic: &partition.topic,
+            partition: partition.partition,
+            leader_epoch: it.leader_epoch,
+            current_offset: it.position.committed,
+            log_end_offset: it.position.log.end,
+            lag: it.position.offset_lag(),
+            consumer_id: group.member_of(it).map(|member| member.id.as_str()),
+            host: group.member_of(it).map(|member| member.host.as_str()),
+            client_id: group.member_of(it).map(|member| member.client_id.as_str()),
+            status: group.is_inspected.then(|| group.partition_json(it)),
+        });
+        GroupOffsets {
+            group: &group.name,
+            state: group.state.name(),
+            total_lag: group.offset_lag().total,
+            lag_is_partial: group.lag().is_partial && group.lag().total.is_some(),
+            status: group.is_inspected.then(|| group.json()),
+            partitions: partitions.collect(),
+        }
+    }
+}
+
+/// Returns a group's partitions. Kafka's tool sorts them by member, the one with the most first.
+pub(crate) fn partitions(group: &GroupStatus, kafkas_order: bool) -> Vec<&(TopicPartition, PartitionStatus)> {
+    let mut partitions: Vec<_> = group.partitions.iter().collect();
+    if kafkas_order {
+        partitions.shared_sort_by_key(|(_, it)| (Reverse(group.member_of(it).map(|member| member.assignment.len())), it.member));
+    }
+    partitions
+}
+
+/// Formats a group's offsets as Kafka's tool does: a line break precedes each line, and another one
+/// ends the block.
+pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> String {
+    let group_width = widest([group.group], 15);
+    let column =
+        |value: fn(&PartitionOffsets<'a>) -> Option<&'a str>| widest(group.partitions.iter().map(|row| value(row).unwrap_or(MISSING)), 15);
+    let (topic_width, consumer_width, host_width) = (column(|row| Some(row.topic)), column(|row| row.consumer_id), column(|row| row.host));
+    let line = |cells: [&str; 10]| {
+        let widths = [group_width, topic_width, 10, 15, 15, 15, 15, consumer_width, host_width, 0];
+        let shown: Vec<(&str, usize)> =
+            cells.into_iter().zip(widths).enumerate().filter(|&(at, _)| verbose || at != 3).map(|(_, cell)| cell).collect();
+        format!("\n{}", pad(&shown))
+    };
+    let mut lines = line([
+        "GROUP",
+        "TOPIC",
+        "PARTITION",
+        "LEADER-EPOCH",
+        "CURRENT-OFFSET",
+        "LOG-END-OFFSET",
+        "LAG",
+        "CONSUMER-ID",
+        "HOST",
+        "CLIENT-ID",
+    ]);
+    for row in &group.partitions {
+        lines.push_str(&line([
+            group.group,
+            row.topic,
+            &row.partition.to_string(),
+            &or_missing(&row.leader_epoch),
+            &or_missing(&row.current_offset),
+            &or_missing(&row.log_end_offset),
+            &or_missing(&row.lag),
+            row.consumer_id.unwrap_or(MISSING),
+            row.host.unwrap_or(MISSING),
+            row.client_id.unwrap_or(MISSING),
+        ]));
+    }
+    lines.push('\n');
+    lines
+}
+
+/// Formats the line with a group's totals, and its notes below that.
+pub(crate) fn status_text(group: &GroupStatus, width: Option<usize>, color: bool) -> String {
+    let mut text = heading(&group.name, &group.summary(), width, color) + "\n";
+    let width = width.map_or(usize::MAX, |width| width.saturating_sub(2));
+    for note in group.notes() {
+        let tone = match note.severity {
+            "problem" => Tone::Bad,
+            "warning" => Tone::Warning,
+            _ => Tone::Quiet,
+        };
+        let lines = wrapped(printable(&format!("{} {}", note.message, note.advice)).trim_end(), width);
+        text.extend(lines.iter().flat_map(|line| pieces(line, width)).map(|line| format!("  {}\n", paint(&line, tone, color))));
+    }
+    text
+}
+
+/// Formats a group's status, and a table of these partitions.
+pub(crate) fn offsets_table(group: &GroupStatus, rows: &[&(TopicPartition, PartitionStatus)], width: Option<usize>, color: bool) -> String {
+    if rows.is_empty() {
+        return status_text(group, width, color);
+    }
+    let (has_deleted, has_members) = (group.is_inspected && group.deleted() > 0, !group.is_inspected || !group.members().is_empty());
+    let columns = [
+        (true, text("TOPIC").cut(Cut::Middle)),
+        (true, number("PARTITION").or("PART")),
+        (true, number("CURRENT-OFFSET").or("OFFSET")),
+        (true, number("LOG-END-OFFSET").or("END")),
+        (true, number("LAG")),
+        (group.is_inspected, number("BEHIND")),
+        (has_deleted, number("DELETED-UNREAD").or("DELETED")),
+        (has_members, text("MEMBER").cut(Cut::Front)),
+        (has_members, text("HOST").optional()),
+        (has_members, text("CLIENT").optional()),
+    ];
+    let mut table = Table::new(columns.iter().filter_map(|&(is_shown, column)| is_shown.then_some(column)).collect::<Vec<_>>());
+    let mut add = |cells: [TableCell; 10]| {
+        table.row(cells.into_iter().zip(columns).filter_map(|(cell, (is_shown, _))| is_shown.then_some(cell)).collect::<Vec<_>>());
+    };
+    for (partition, it) in rows {
+        let (lag, member) = (group.lag_in(&it.position), group.member_of(it));
+        add([
+            (&partition.topic).into(),
+            partition.partition.into(),
+            or_missing(&it.position.committed).into(),
+            or_missing(&it.position.log.end).into(),
+            TableCell::toned(or_missing(&lag), lag_tone(lag)),
+            or_missing(&lag.and(it.position.lag_ms(group.sampled_ms)).map(duration_text)).into(),
+            it.position.deleted().into(),
+            or_missing(&member.map(|member| &member.id)).into(),
+            or_missing(&member.map(|member| &member.host)).into(),
+            or_missing(&member.map(|member| &member.client_id)).into(),
+        ]);
+    }
+    if rows.len() > 1 {
+        let mut total: [TableCell; 10] = Default::default();
+        total[0] = TableCell::toned("TOTAL", Tone::Quiet);
+        total[4] = TableCell::toned(group.lag().text(), lag_tone(group.lag().total));
+        total[6] = group.deleted().into();
+        add(total);
+    }
+    status_text(group, width, color) + &table.render(width, color)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::group_status::Member;
+    use crate::group_status::tests::group;
+
+    fn table(group: &GroupStatus, width: Option<usize>) -> String {
+        offsets_table(group, &partitions(group, false), width, false)
+    }
+
+    fn add_member(group: &mut GroupStatus, id: &str, partitions: &[usize]) {
+        let members = group.members.get_or_insert_default();
+        partitions.iter().for_each(|&partition| group.partitions[partition].1.member = Some(members.len()));
+        let assignment = partitions.iter().map(|&partition| group.partitions[partition].0.clone()).collect();
+        members.push(Member {
+            id: id.into(),
+            client_id: "console-consumer".into(),
+            host: "/192.168.100.100".into(),
+            instance_id: None,
+            assignment,
+        });
+    }
+
+    #[test]
+    fn kafkas_order_begins_with_the_member_that_has_the_most_partitions() {
+        let mut group = group("g", &[(None, 10); 4]);
+        add_member(&mut group, "few", &[0]);
+        add_member(&mut group, "many", &[2, 3]);
+        let order = |kafkas| partitions(&group, kafkas).iter().map(|(it, _)| it.partition).collect::<Vec<_>>();
+        assert_eq!([order(true), order(false)], [[2, 3, 0, 1], [0, 1, 2, 3]]);
+    }
+
+    #[test]
+    fn offsets_are_kafkas_columns() {
+        let group = group("g", &[(Some(4), 10), (None, 0)]);
+        let group = GroupOffsets::new(&group, false);
+        assert_eq!(
+            offsets_plain(&group, false),
+            "\nGROUP           TOPIC           PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG             CONSUMER-ID     HOST            CLIENT-ID\n\
+             g               t               0          4               10              6               -               -               -\n\
+             g               t               1          -               0               -               -               -               -\n"
+        );
+        assert_eq!(
+            offsets_plain(&group, true).lines().nth(2),
+            Some(
+                "g               t               0          -               4               10              6               -               -               -"
+            )
+        );
+    }
+
+    #[test]
+    fn the_table_has_totals() {
+        let shown = table(&group("g", &[(Some(4), 10), (Some(1), 3)]), None);
+        assert_eq!(
+            shown,
+            "g: Empty, lag 8\n\
+             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  MEMBER  HOST  CLIENT\n\
+             t              0               4              10    6  -       -     -\n\
+             t              1               1               3    2  -       -     -\n\
+             TOTAL                                               8\n"
+        );
+    }
+
+    #[test]
+    fn a_lag_is_zero_only_when_it_is() {
+        let lag = |partitions: &[(Option<i64>, i64)]| {
+            let lag = group("g", partitions).offset_lag();
+            (lag.total, lag.text())
+        };
+        assert_eq!(lag(&[(None, 500)]), (None, "-".into()));
+        assert_eq!(lag(&[]), (None, "-".into()));
+        assert_eq!(lag(&[(Some(5), 5), (None, 500)]), (None, "-".into()));
+        assert_eq!(lag(&[(Some(4), 5), (None, 500)]), (Some(1), "1+".into()));
+        assert_eq!(lag(&[(Some(5), 5), (None, 0)]), (Some(0), "0".into()));
+        assert_eq!(lag(&[(Some(9), 5), (Some(1), 5)]), (Some(4), "4".into()));
+        assert!(table(&group("g", &[(None, 500)]), None).starts_with("g: Empty, lag unknown until it commits\n"));
+    }
+
+    #[test]
+    fn a_group_without_offsets_has_no_table() {
+        assert_eq!(table(&group("g", &[]), None), "g: Empty, no committed offsets\n");
+    }
+
+    #[test]
+    fn members_can_be_told_apart_on_eighty_columns() {
+        let mut group = group("g", &[(Some(123_456_789), 123_456_999); 2]);
+        add_member(&mut group, "console-consumer-6ae64fdb-5cd4-4b25-8ab3-1111", &[0]);
+        add_member(&mut group, "console-consumer-6ae64fdb-5cd4-4b25-8ab3-2222", &[1]);
+        let shown = table(&group, Some(80));
+        let lines: Vec<&str> = shown.lines().collect();
+        assert!(lines.iter().all(|line| line.chars().count() <= 80), "{shown}");
+        assert!(lines[2].contains("123456789") && lines[2].contains("…") && lines[2].contains("-1111"), "{shown}");
+        assert!(lines[3].contains("-2222"), "{shown}");
+    }
+}

@@ -1,0 +1,127 @@
+//! Shows the states of groups.
+//!
+//! Source: `ConsumerGroupCommand.printStates`, `printGroupInfo`.
+
+use ottla_cli::output::{Cut, MISSING, Table, TableCell, Tone, number, or_missing, pad, text, widest};
+use serde::Serialize;
+
+use crate::group_tools::list::GroupListing;
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct GroupState {
+    pub(crate) group: String,
+    /// The address as `host:port`.
+    pub(crate) coordinator: String,
+    pub(crate) coordinator_id: i32,
+    pub(crate) assignment_strategy: Option<String>,
+    pub(crate) state: String,
+    pub(crate) group_epoch: Option<i32>,
+    pub(crate) target_assignment_epoch: Option<i32>,
+    pub(crate) member_count: usize,
+}
+
+/// Formats the list of groups as Kafka's tool does, with their types or states if requested.
+pub(crate) fn list_plain(groups: &[GroupListing], with_type: bool, with_state: bool) -> String {
+    let group_width = widest(groups.iter().map(|group| group.group.as_str()), 15) + 10;
+    let line = |group: &str, group_type: &str, state: &str| {
+        let mut cells = vec![(group, group_width)];
+        if with_type {
+            cells.push((group_type, 20));
+        }
+        if with_state {
+            cells.push((state, 20));
+        }
+        pad(&cells) + "\n"
+    };
+    let mut lines = line("GROUP", "TYPE", "STATE");
+    for group in groups {
+        lines.push_str(&line(&group.group, &group.group_type, &group.state));
+    }
+    lines
+}
+
+/// Formats a group's state as Kafka's tool does.
+pub(crate) fn state_plain(group: &GroupState, verbose: bool) -> String {
+    let coordinator = format!("{}  ({})", group.coordinator, group.coordinator_id);
+    let line = |cells: [&str; 7]| {
+        let widths = [widest([group.group.as_str()], 15), widest([coordinator.as_str()], 25), 20, 20, 15, 25, 0];
+        let shown: Vec<(&str, usize)> =
+            cells.into_iter().zip(widths).enumerate().filter(|&(at, _)| verbose || !(4..6).contains(&at)).map(|(_, cell)| cell).collect();
+        format!("\n{}", pad(&shown))
+    };
+    let mut lines =
+        line(["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS"]);
+    lines.push_str(&line([
+        &group.group,
+        &coordinator,
+        group.assignment_strategy.as_deref().filter(|name| !name.is_empty()).unwrap_or(MISSING),
+        &group.state,
+        &or_missing(&group.group_epoch),
+        &or_missing(&group.target_assignment_epoch),
+        &group.member_count.to_string(),
+    ]));
+    lines.push('\n');
+    lines
+}
+
+pub(crate) fn state_table(groups: &[GroupState]) -> Table {
+    let mut table = Table::new([
+        text("GROUP").cut(Cut::Middle),
+        text("COORDINATOR").optional(),
+        text("STRATEGY").optional(),
+        text("STATE"),
+        number("MEMBERS"),
+    ]);
+    for group in groups {
+        let tone = if group.state == "Stable" { Tone::Good } else { Tone::Normal };
+        table.row([
+            TableCell::from(&group.group),
+            format!("{} ({})", group.coordinator, group.coordinator_id).into(),
+            or_missing(&group.assignment_strategy).into(),
+            TableCell::toned(&group.state, tone),
+            group.member_count.into(),
+        ]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn states_are_kafkas_columns() {
+        let state = GroupState {
+            group: "g".into(),
+            coordinator: "localhost:9092".into(),
+            coordinator_id: 1,
+            assignment_strategy: Some(String::new()),
+            state: "Empty".into(),
+            group_epoch: None,
+            target_assignment_epoch: Some(3),
+            member_count: 0,
+        };
+        assert_eq!(
+            state_plain(&state, false),
+            "\nGROUP           COORDINATOR (ID)          ASSIGNMENT-STRATEGY  STATE                #MEMBERS\n\
+             g               localhost:9092  (1)       -                    Empty                0\n"
+        );
+        assert_eq!(
+            state_plain(&state, true),
+            "\nGROUP           COORDINATOR (ID)          ASSIGNMENT-STRATEGY  STATE                GROUP-EPOCH     TARGET-ASSIGNMENT-EPOCH   #MEMBERS\n\
+             g               localhost:9092  (1)       -                    Empty                -               3                         0\n"
+        );
+    }
+
+    #[test]
+    fn lists_are_kafkas_columns() {
+        let groups = [GroupListing { group: "g".into(), group_type: "Classic".into(), state: "Empty".into() }];
+        assert_eq!(
+            list_plain(&groups, true, true),
+            "GROUP                     TYPE                 STATE               \n\
+             g                         Classic              Empty               \n"
+        );
+        assert_eq!(list_plain(&[], false, true), "GROUP                     STATE               \n");
+    }
+}

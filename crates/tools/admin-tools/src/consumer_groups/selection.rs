@@ -1,0 +1,97 @@
+//! Decides which groups a lag report covers and how much it finds out, and takes repeated samples.
+//!
+//! Invariant: a pipe gets Kafka's figures, and consumer groups only, unless a flag that Kafka's tool
+//! does not have asks for the status.
+
+use std::collections::BTreeSet;
+
+use anyhow::Context;
+use ottla_cli::args::Options;
+use ottla_cli::java_exception;
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, ConsumerGroupDescription, GroupState};
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use crate::group_status::{Detail, GroupStatus, Tracker, load};
+use crate::group_tools::{Kind, chosen_ids, explain};
+
+pub(super) const STATUS_FLAGS: [&str; 4] = ["status", "max", "max-age", "wait"];
+
+pub(super) fn asks_for_status(options: &Options) -> bool {
+    options.has("topic") || STATUS_FLAGS.iter().any(|flag| options.has(flag))
+}
+
+pub(super) struct Selection<'a> {
+    options: &'a Options,
+    admin: &'a Admin,
+    /// Whether an error about a topic is fatal, as in Kafka's tool.
+    is_strict: bool,
+    pub(super) tracker: Tracker,
+}
+
+impl<'a> Selection<'a> {
+    pub(super) fn new(session: &Session, options: &'a Options, admin: &'a Admin) -> Selection<'a> {
+        let detail = if asks_for_status(options) || (session.terminals.stdout && session.format() != Format::Plain) {
+            Detail::Status
+        } else if options.is_short() {
+            Detail::StartOffsets
+        } else {
+            Detail::EndOffsets
+        };
+        Selection { options, admin, is_strict: session.compat(), tracker: Tracker::new(detail) }
+    }
+
+    /// Takes a sample of consumer groups that have just been described.
+    pub(super) async fn sample_of(&mut self, described: Vec<ConsumerGroupDescription>) -> anyhow::Result<Vec<GroupStatus>> {
+        let mut groups: Vec<GroupStatus> = described.into_iter().map(GroupStatus::from).collect();
+        load::offsets(self.admin, &mut groups).await.map_err(java_exception::thrown)?;
+        match self.tracker.sample(self.admin, &mut groups).await {
+            Some(error) if self.is_strict => Err(java_exception::thrown(error)),
+            _ => Ok(groups),
+        }
+    }
+
+    /// Takes a sample of the selected groups. It prints nothing, so it cannot draw over a screen.
+    pub(super) async fn sample(&mut self) -> anyhow::Result<Vec<GroupStatus>> {
+        if asks_for_status(self.options) {
+            return self.sample_all_types().await;
+        }
+        let (admin, mut groups) = (self.admin, Vec::new());
+        let ids = chosen_ids(self.options, admin, Kind::Consumer).await?;
+        for (id, described) in admin.describe_consumer_groups(&ids).await {
+            match described {
+                Ok(group) if group.state != GroupState::Dead => groups.push(group),
+                Ok(_) if ids.len() == 1 => return Err(explain(admin, Kind::Consumer, &id, ErrorCode::GroupIdNotFound.into()).await),
+                Err(error) if ids.len() == 1 || !error.is(ErrorCode::GroupIdNotFound) => {
+                    return Err(explain(admin, Kind::Consumer, &id, error).await);
+                }
+                // The watch of the other groups continues if one does not exist yet, or no longer.
+                _ => {}
+            }
+        }
+        self.sample_of(groups).await
+    }
+
+    async fn sample_all_types(&mut self) -> anyhow::Result<Vec<GroupStatus>> {
+        let [named, topics]: [BTreeSet<&str>; 2] = ["group", "topic"].map(|flag| self.options.values(flag).into_iter().collect_set());
+        let (mut groups, error) = load::list(self.admin).await;
+        groups.retain(|group| if named.is_empty() { group.has_consumer_protocol() } else { named.contains(group.name.as_str()) });
+        let missing = named.iter().find(|name| groups.binary_search_by(|group| group.name.as_str().cmp(name)).is_err());
+        if let Some(error) = error.filter(|_| named.is_empty() || missing.is_some()) {
+            return Err(error).context("cannot list the groups");
+        }
+        if let Some(&name) = missing {
+            // The list also leaves out the groups that the user may not describe.
+            let error = self.admin.describe_consumer_groups(&[name.to_owned()]).await.into_values().find_map(Result::err);
+            return Err(explain(self.admin, Kind::Consumer, name, error.unwrap_or_else(|| ErrorCode::GroupIdNotFound.into())).await);
+        }
+        load::members_and_offsets(self.admin, &mut groups).await.context("cannot describe the groups")?;
+        if !topics.is_empty() {
+            groups.retain_mut(|group| group.retain_topics(&topics) || !named.is_empty());
+        }
+        self.tracker.sample(self.admin, &mut groups).await;
+        Ok(groups)
+    }
+}

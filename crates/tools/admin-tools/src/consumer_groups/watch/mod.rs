@@ -1,0 +1,136 @@
+//! Runs `--describe --watch`, which repeatedly shows the lag, the rate at which it shrinks and the
+//! time until the group has caught up.
+//!
+//! On a terminal it redraws the screen. In a pipe it prints one block for each tick, and with JSON
+//! one line for each tick. If a broker is gone, the watch reports that, and continues when the
+//! broker is back.
+
+mod view;
+
+use std::io::Write;
+use std::time::Duration;
+
+use crossterm::event::KeyCode;
+use crossterm::{cursor, queue, terminal};
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Usage, one_line};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::terminal::own_bytes;
+use ottla_cli::time::utc_text;
+use ottla_client::admin::Admin;
+use ottla_wire::common::clock::{Clock, SystemClock};
+
+use super::selection::Selection;
+use crate::screen::{Event, Screen};
+use view::View;
+
+/// The time after which a tick without an answer is reported. The client tries again for longer
+/// than that.
+const SLOW_AFTER: Duration = Duration::from_secs(3);
+
+pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+    let interval = interval(options)?;
+    let live = session.terminals.stdout && session.format() == Format::Table;
+    let mut selection = Selection::new(session, options, admin);
+    let clock = SystemClock::new();
+    let mut signals = Signals::listen()?;
+    let mut ticks = tokio::time::interval(interval);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut screen: Option<Screen> = None;
+    let mut view = View::default();
+    view.kafkas_order = session.compat();
+    loop {
+        let next_tick = async {
+            ticks.tick().await;
+            selection.sample().await
+        };
+        let mut next_tick = std::pin::pin!(next_tick);
+        let mut slow_timer = std::pin::pin!(tokio::time::sleep(interval + SLOW_AFTER));
+        let mut is_late = false;
+        let collected = loop {
+            tokio::select! {
+                biased;
+                exit = signals.next() => return Ok(exit),
+                event = event(&mut screen) => match event {
+                    Event::Key(key) if matches!(key.code, KeyCode::Char('q' | 'Q')) => return Ok(Exit::SUCCESS),
+                    Event::Key(_) | Event::Pasted(_) => {}
+                    Event::Spoiled => draw(session, screen.as_ref(), &view, interval)?,
+                    Event::Ended(exit) => return Ok(exit),
+                },
+                collected = &mut next_tick => break collected,
+                () = &mut slow_timer, if !is_late => {
+                    is_late = true;
+                    let problem = format!("no answer for {} s; still trying", SLOW_AFTER.as_secs());
+                    if screen.is_some() {
+                        view.problem = Some(problem);
+                        draw(session, screen.as_ref(), &view, interval)?;
+                    } else {
+                        session.warn(problem);
+                    }
+                }
+            }
+        };
+        match collected {
+            Ok(groups) => view.update(utc_text(clock.now_ms()), clock.monotonic_ms(), groups),
+            Err(error) if view.is_new() => return Err(error),
+            Err(error) => {
+                let problem = format!("{}; trying again", one_line(&error));
+                if !live {
+                    session.warn(&problem);
+                    continue;
+                }
+                view.problem = Some(problem);
+            }
+        }
+        if live {
+            if screen.is_none() {
+                screen = Some(Screen::open()?);
+            }
+            draw(session, screen.as_ref(), &view, interval)?;
+        } else if session.format() == Format::Json {
+            print_json(session, &view.tick())?;
+        } else if options.has("status") {
+            session.out.write_all(view.status_block().as_bytes())?;
+        } else {
+            session.out.write_all(view.block(options.has("verbose")).as_bytes())?;
+        }
+        session.out.flush()?;
+    }
+}
+
+/// Waits for an event from the user. Never returns if no screen is open.
+async fn event(screen: &mut Option<Screen>) -> Event {
+    match screen {
+        Some(screen) => screen.event().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Draws as many lines as fit on the screen. If there are more, the last row shows how many.
+fn draw(session: &mut Session, screen: Option<&Screen>, view: &View, interval: Duration) -> std::io::Result<()> {
+    let Some(screen) = screen.filter(|screen| screen.is_shown()) else { return Ok(()) };
+    let lines = view.screen(interval, session.width(), session.color());
+    let rows = usize::from(screen.size().1).max(2);
+    let shown = if lines.len() > rows { rows - 1 } else { lines.len() };
+    let rest = (lines.len() > shown).then(|| format!("… {} more lines", lines.len() - shown));
+    for row in 0..rows {
+        // Every row is cleared and drawn, even the empty ones, because a resize may leave any text
+        // there.
+        let mut codes = Vec::new();
+        queue!(codes, cursor::MoveTo(0, row as u16), terminal::Clear(terminal::ClearType::CurrentLine))?;
+        session.out.write_all(&own_bytes(&codes))?;
+        let line = if row < shown { lines.get(row) } else { rest.as_ref().filter(|_| row == shown) };
+        session.out.write_all(line.map_or("", String::as_str).as_bytes())?;
+    }
+    session.out.flush()
+}
+
+fn interval(options: &Options) -> Result<Duration, Usage> {
+    let text = options.value("watch")?.filter(|text| !text.is_empty()).unwrap_or("2");
+    match text.trim_end_matches('s').parse::<f64>() {
+        Ok(seconds) if (0.1..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
+        _ => Err(Usage(format!("--watch takes a number of seconds from 0.1 to 86400, not '{text}'"))),
+    }
+}

@@ -1,0 +1,247 @@
+//! Formats what `--watch` shows: one screen on a terminal, or in a pipe one block or one JSON line
+//! for each tick.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use ottla_cli::output::{Cut, MISSING, Table, TableCell, Tone, cut, number, or_missing, paint, text};
+use ottla_wire::internal::{Collect, SharedSort};
+use serde::Serialize;
+
+use crate::consumer_groups::rows::{self, GroupOffsets};
+use crate::group_status::{GroupStatus, Rates, Status, duration_text};
+use crate::rate_meter::Meter;
+
+/// The groups at the last tick.
+#[derive(Default)]
+pub(super) struct View {
+    time: String,
+    groups: Vec<GroupStatus>,
+    pub(super) kafkas_order: bool,
+    /// Measures the growth of all topics. A topic that several groups read counts only once.
+    produced: Meter,
+    /// Why the last tick had no result.
+    pub(super) problem: Option<String>,
+}
+
+/// One line of `--output json`, for one tick.
+#[derive(Serialize)]
+pub(super) struct Tick<'a> {
+    time: &'a str,
+    groups: Vec<TickGroup<'a>>,
+}
+
+#[derive(Serialize)]
+struct TickGroup<'a> {
+    #[serde(flatten)]
+    offsets: GroupOffsets<'a>,
+    #[serde(flatten)]
+    rates: Rates,
+}
+
+impl View {
+    /// Stores the groups of a tick. `at_ms` is in milliseconds of the monotonic clock.
+    pub(super) fn update(&mut self, time: String, at_ms: u64, groups: Vec<GroupStatus>) {
+        let partitions = groups.iter().flat_map(|group| &group.partitions);
+        self.produced.add(at_ms, partitions.filter_map(|(partition, it)| Some((partition.clone(), it.position.log.end?))).collect_map());
+        self.time = time;
+        self.groups = groups;
+        self.problem = None;
+    }
+
+    /// Returns whether there has been no tick yet.
+    pub(super) fn is_new(&self) -> bool {
+        self.time.is_empty()
+    }
+
+    pub(super) fn tick(&self) -> Tick<'_> {
+        let groups = self.groups.iter().map(|it| TickGroup { offsets: GroupOffsets::new(it, self.kafkas_order), rates: it.rates() });
+        Tick { time: &self.time, groups: groups.collect() }
+    }
+
+    /// Returns the block for one tick in a pipe: comments with the rates, then Kafka's lines.
+    pub(super) fn block(&self, verbose: bool) -> String {
+        let mut block = format!("# {}\n", self.time);
+        for group in &self.groups {
+            let rates = group.rates();
+            block += &format!(
+                "# {}: {}, lag {}, {} consumed/s, {} produced/s, caught up in {}\n",
+                group.name,
+                group.label(),
+                group.lag().text(),
+                rate_text(rates.consumed_per_second),
+                rate_text(rates.produced_per_second),
+                or_missing(&rates.seconds_to_catch_up.map(|seconds| duration_text((seconds * 1000.0) as i64)))
+            );
+        }
+        for group in self.groups.iter().filter(|group| !group.partitions.is_empty()) {
+            block += &rows::offsets_plain(&GroupOffsets::new(group, self.kafkas_order), verbose);
+        }
+        block + "\n"
+    }
+
+    /// Returns the block for one tick in a pipe with `--status`.
+    pub(super) fn status_block(&self) -> String {
+        format!("# {}\n{}\n", self.time, self.groups.iter().map(|group| rows::status_text(group, None, false)).collect::<String>())
+    }
+
+    /// Returns the lines of the screen: first the totals of the groups, then their partitions, with
+    /// the largest lag at the top. If there are several groups, those without lag are only counted.
+    pub(super) fn screen(&self, interval: Duration, width: Option<usize>, color: bool) -> Vec<String> {
+        let fitted = |line: &str| width.map_or_else(|| line.to_owned(), |width| cut(line, width, Cut::End));
+        let mut lines = vec![fitted(&format!("{}   every {} s, q ends", self.time, interval.as_secs_f64()))];
+        lines.extend(self.problem.as_ref().map(|problem| paint(&fitted(problem), Tone::Bad, color)));
+        lines.push(String::new());
+        let single = self.groups.len() == 1;
+        let mut shown: Vec<&GroupStatus> =
+            self.groups.iter().filter(|group| single || group.status() != Status::CaughtUp || group.deleted() > 0).collect();
+        shown.shared_sort_by_cached_key(|group| (Reverse(group.lag().total), &group.name));
+        if !shown.is_empty() {
+            lines.extend(self.totals(&shown).render(width, color).lines().map(str::to_owned));
+        }
+        match self.groups.len() - shown.len() {
+            0 => {}
+            1 => lines.push(fitted("1 group has caught up")),
+            caught_up => lines.push(fitted(&format!("{caught_up} groups have caught up"))),
+        }
+        for group in shown {
+            let mut partitions = rows::partitions(group, self.kafkas_order);
+            partitions.retain(|(_, it)| single || group.lag_in(&it.position) != Some(0));
+            partitions.shared_sort_by_key(|(_, it)| Reverse(group.lag_in(&it.position)));
+            lines.push(String::new());
+            lines.extend(rows::offsets_table(group, &partitions, width, color).lines().map(str::to_owned));
+        }
+        lines
+    }
+
+    fn totals(&self, shown: &[&GroupStatus]) -> Table {
+        let mut table = Table::new([
+            text("GROUP").cut(Cut::Middle),
+            text("STATE").optional(),
+            number("LAG"),
+            number("BEHIND").optional(),
+            number("READ/S"),
+            number("WRITTEN/S").or("WRIT/S"),
+            text("ETA"),
+            text("LAG SO FAR").cut(Cut::Front).optional(),
+        ]);
+        for group in shown {
+            let rates = group.rates();
+            table.row([
+                TableCell::from(&group.name),
+                group.label().into(),
+                TableCell::toned(group.lag().text(), group.tone()),
+                or_missing(&group.lag_ms().map(duration_text)).into(),
+                rate_text(rates.consumed_per_second).into(),
+                rate_text(rates.produced_per_second).into(),
+                group.eta_text().into(),
+                group.lag_graph().into(),
+            ]);
+        }
+        if self.groups.len() > 1 {
+            let known: Vec<i64> = self.groups.iter().filter_map(|group| group.lag().total).collect();
+            let is_partial = self.groups.iter().any(|group| group.lag().is_partial);
+            let lag = match known.iter().sum::<i64>() {
+                0 if is_partial => MISSING.to_owned(),
+                lag => format!("{lag}{}", if is_partial { "+" } else { "" }),
+            };
+            let consumed: Vec<f64> = self.groups.iter().filter_map(|group| group.rates().consumed_per_second).collect();
+            table.row([
+                TableCell::toned("TOTAL", Tone::Quiet),
+                "".into(),
+                lag.into(),
+                "".into(),
+                rate_text((!consumed.is_empty()).then(|| consumed.iter().sum())).into(),
+                rate_text(self.produced.per_second()).into(),
+                "".into(),
+                "".into(),
+            ]);
+        }
+        table
+    }
+}
+
+/// Formats a rate: `12.3`, or a dash if it is unknown.
+fn rate_text(rate: Option<f64>) -> String {
+    rate.map_or_else(|| MISSING.to_owned(), |rate| format!("{rate:.1}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::group_status::tests::{self as samples, sampled};
+    use ottla_client::admin::GroupState;
+
+    /// Returns a group that reads the topic `t`, in which each partition ends at `end`.
+    fn group(name: &str, committed: &[Option<i64>], end: i64) -> GroupStatus {
+        let mut group = samples::group(name, &committed.iter().map(|committed| (*committed, end)).collect::<Vec<_>>());
+        group.state = GroupState::Stable;
+        group
+    }
+
+    fn screen(ticks: &[Vec<GroupStatus>]) -> String {
+        let mut view = View::default();
+        for (second, groups) in (0..).zip(ticks) {
+            let groups = groups.iter().enumerate().map(|(at, group)| sampled(group.clone(), view.groups.get(at), second)).collect();
+            view.update("NOW".to_owned(), second as u64 * 1000, groups);
+        }
+        view.screen(Duration::from_secs(2), None, false).join("\n")
+    }
+
+    #[test]
+    fn the_largest_lag_is_on_top_and_what_is_caught_up_is_counted() {
+        let groups = |end| vec![group("a", &[Some(end)], end), group("b", &[Some(6)], end), group("c", &[Some(end), Some(2)], end)];
+        assert_eq!(
+            screen(&[groups(10), groups(14)]),
+            "NOW   every 2 s, q ends\n\
+             \n\
+             GROUP  STATE   LAG  BEHIND  READ/S  WRITTEN/S  ETA  LAG SO FAR\n\
+             c      Stable   12       -     4.0        8.0  -    ▆█\n\
+             b      Stable    8       -     0.0        4.0  -    ▅█\n\
+             TOTAL           20             8.0        8.0\n\
+             1 group has caught up\n\
+             \n\
+             c: Stable, lag 12\n\
+             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  MEMBER  HOST  CLIENT\n\
+             t              1               2              14   12  -       -     -\n\
+             \n\
+             b: Stable, lag 8\n\
+             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  MEMBER  HOST  CLIENT\n\
+             t              0               6              14    8  -       -     -"
+        );
+    }
+
+    #[test]
+    fn a_group_watched_alone_keeps_all_its_partitions() {
+        let shown = screen(&[vec![group("a", &[Some(5), Some(3), Some(5)], 5)]]);
+        let partitions: Vec<&str> = shown.lines().filter(|line| line.starts_with("t ")).collect();
+        assert_eq!(partitions.len(), 3, "{shown}");
+        assert!(partitions[0].starts_with("t              1 "), "{shown}");
+    }
+
+    #[test]
+    fn a_group_that_committed_nothing_has_not_caught_up() {
+        let groups = vec![group("a", &[None], 5063), group("b", &[Some(5)], 5)];
+        let shown = screen(std::slice::from_ref(&groups));
+        assert!(shown.contains("a      Stable    -"), "{shown}");
+        assert!(!shown.contains("caught up in 0s") && shown.contains("\n1 group has caught up"), "{shown}");
+        let mut view = View::default();
+        view.update("NOW".to_owned(), 0, groups);
+        assert!(view.block(false).contains("# a: Stable, lag -, - consumed/s, - produced/s, caught up in -\n"));
+        let tick = serde_json::to_value(view.tick()).unwrap();
+        assert_eq!((&tick["groups"][0]["totalLag"], &tick["groups"][1]["totalLag"]), (&serde_json::Value::Null, &0.into()));
+    }
+
+    #[test]
+    fn every_line_fits_the_terminal() {
+        let name = "a-group-id-with-forty-characters-in-it-01";
+        let mut view = View::default();
+        view.update("2026-12-18T09:00:00Z".to_owned(), 0, vec![group(name, &[Some(123_456)], 987_654_321), group("b", &[None], 5)]);
+        view.problem = Some("localhost:9092 cannot be reached: connection refused; trying again".to_owned());
+        for width in 50..120 {
+            for line in view.screen(Duration::from_secs(2), Some(width), false) {
+                assert!(line.chars().count() <= width, "{width}: {line}");
+            }
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Finds out what a request would delete, before anything is deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::select::{self, Candidate};
+use ottla_cli::session::Session;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::request::{Before, END, Request};
+
+/// The part of the plan for one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Row {
+    pub(super) partition: TopicPartition,
+    /// The partition's current first offset.
+    pub(super) start: i64,
+    /// All records before this offset will be deleted.
+    pub(super) before: i64,
+}
+
+impl Row {
+    /// Returns how many offsets will be deleted. There may be fewer records, because compaction
+    /// removes some.
+    pub(super) fn records(&self) -> i64 {
+        (self.before - self.start).max(0)
+    }
+}
+
+/// Returns the plan. If a part of the request is impossible, reports all reasons and returns the
+/// exit code.
+pub(super) async fn make(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Result<Vec<Row>, Exit>> {
+    let (wanted, mut failures) = partitions(session, admin, request).await?;
+    let ask = |spec: OffsetSpec| {
+        let specs = wanted.keys().map(|partition| (partition.clone(), spec)).collect_map();
+        async move { admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await }
+    };
+    let mut starts = session.with_progress("Reading offsets", ask(OffsetSpec::Earliest)).await;
+    let mut ends = ask(OffsetSpec::Latest).await;
+    let mut since = BTreeMap::new();
+    if let Some(Before::Time(moment)) = wanted.values().next() {
+        since = ask(OffsetSpec::Timestamp(*moment)).await;
+    }
+    let mut rows = Vec::new();
+    for (partition, before) in &wanted {
+        let missing = || Err(ClientError::from(ErrorCode::UnknownServerError));
+        let taken = |results: &mut BTreeMap<_, _>| results.remove(partition).unwrap_or_else(missing);
+        let found = taken(&mut starts).and_then(|start| {
+            let end = taken(&mut ends)?.offset;
+            let before = match before {
+                Before::Offset(END) => end,
+                Before::Offset(offset) => *offset,
+                // Without a record since that time, all records are older.
+                Before::Time(_) => Some(taken(&mut since)?.offset).filter(|offset| *offset >= 0).unwrap_or(end),
+            };
+            Ok((start.offset, end, before))
+        });
+        match found {
+            Err(error) => failures.push(Failure::new(format!("{partition}: {error}")).caused_by(&error)),
+            Ok((_, _, before)) if before < 0 => failures.push(Failure::new(format!("{partition}: {before} is not an offset"))),
+            Ok((_, end, before)) if before > end => {
+                failures.push(
+                    Failure::new(format!("{partition} ends at {end}, before offset {before}")).with_code(ErrorCode::OffsetOutOfRange),
+                );
+            }
+            Ok((start, _, before)) => rows.push(Row { partition: partition.clone(), start, before }),
+        }
+    }
+    failures.extend(compacted(admin, &rows).await);
+    if failures.is_empty() {
+        return Ok(Ok(rows));
+    }
+    let mut exit = Exit::FAILURE;
+    for failure in failures {
+        exit = session.report(&failure.into());
+    }
+    if !rows.is_empty() {
+        session.warn("nothing was deleted");
+    }
+    Ok(Err(exit))
+}
+
+/// Returns the partitions that the request names, and an error for each one that does not exist.
+async fn partitions(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+) -> Result<(BTreeMap<TopicPartition, Before>, Vec<Failure>), ClientError> {
+    let listings = session.with_progress("Listing topics", admin.list_topics()).await?;
+    let all: Vec<Candidate> = listings.into_iter().map(|it| Candidate { name: it.name, internal: it.is_internal }).collect();
+    let metadata = admin.cluster().metadata();
+    let count = |topic: &str| metadata.topic(topic).map(|topic| topic.partitions.len() as i32);
+    let no_partition = |topic: &str, partition: i32, count: i32| {
+        Failure::new(format!("topic '{topic}' has no partition {partition}"))
+            .with_code(ErrorCode::UnknownTopicOrPartition)
+            .advise(format!("the last one is {}", count - 1))
+    };
+    let mut wanted = BTreeMap::new();
+    let mut missing_topics = BTreeSet::new();
+    let mut failures = Vec::new();
+    match request {
+        Request::File(offsets) => {
+            for (partition, offset) in offsets {
+                match count(&partition.topic) {
+                    None => {
+                        missing_topics.insert(partition.topic.clone());
+                    }
+                    Some(count) if !(0..count).contains(&partition.partition) => {
+                        failures.push(no_partition(&partition.topic, partition.partition, count));
+                    }
+                    Some(_) => {
+                        wanted.insert(partition.clone(), Before::Offset(*offset));
+                    }
+                }
+            }
+        }
+        Request::Flags { topics, before } => {
+            for (topic, partitions) in topics {
+                let Some(count) = count(topic) else {
+                    missing_topics.insert(topic.clone());
+                    continue;
+                };
+                failures.extend(partitions.first_missing(count).map(|missing| no_partition(topic, missing, count)));
+                let numbers = (0..count).filter(|number| partitions.contains(*number));
+                wanted.extend(numbers.map(|number| (TopicPartition::new(topic.clone(), number), *before)));
+            }
+        }
+    }
+    for topic in &missing_topics {
+        failures.push(select::not_listed(admin, topic, &all, false).await);
+    }
+    Ok((wanted, failures))
+}
+
+/// Returns an error for each topic that is only compacted, because brokers do not delete its
+/// records. Topics whose configs cannot be read are skipped here, because the broker will refuse
+/// the deletion.
+async fn compacted(admin: &Admin, rows: &[Row]) -> Vec<Failure> {
+    let topics: BTreeSet<&String> = rows.iter().map(|row| &row.partition.topic).collect_set();
+    let resources: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
+    if resources.is_empty() {
+        return Vec::new();
+    }
+    let configs = admin.describe_configs(&resources, Some(&["cleanup.policy".to_owned()]), false, false).await;
+    let policy =
+        |entries: &Vec<ConfigEntry>| entries.iter().find(|entry| entry.name == "cleanup.policy").and_then(|entry| entry.value.clone());
+    let only_compacted = configs.into_iter().filter(|(_, entries)| {
+        let policy = entries.as_ref().ok().and_then(policy);
+        policy.is_some_and(|policy| !policy.split(',').any(|policy| policy.trim() == "delete"))
+    });
+    let failure = |(topic, _): (ConfigResource, _)| {
+        Failure::new(format!("topic '{}' is compacted, so its records cannot be deleted", topic.name))
+            .advise("first set cleanup.policy=compact,delete, which also enables retention")
+    };
+    only_compacted.map(failure).collect()
+}

@@ -1,0 +1,266 @@
+//! `kafka-get-offsets` prints the first, the last or another offset of partitions.
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: a text that is the name of a topic
+//! is not read as a pattern ([`select`]), `--time` also accepts dates and times, and the call fails
+//! if the offset of a partition cannot be read. Source: `org.apache.kafka.tools.GetOffsetShell`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, flag, listed, value};
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::select::{self, Candidate};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception, time};
+use ottla_client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::{Collect, SharedSort};
+use serde_json::{Value, json};
+
+use crate::topic_partitions::{self, Partitions};
+
+pub const TOOL: Tool = Tool { name: "kafka-get-offsets", parser: Parser::Jopt, command, run };
+
+/// The words that `--time` accepts, and the numbers that mean the same.
+pub const WORDS: [(&str, i64, OffsetSpec); 6] = [
+    ("latest", -1, OffsetSpec::Latest),
+    ("earliest", -2, OffsetSpec::Earliest),
+    ("max-timestamp", -3, OffsetSpec::MaxTimestamp),
+    ("earliest-local", -4, OffsetSpec::EarliestLocal),
+    ("latest-tiered", -5, OffsetSpec::LatestTiered),
+    ("earliest-pending-upload", -6, OffsetSpec::EarliestPendingUpload),
+];
+
+fn command() -> Command {
+    let command = args::command("kafka-get-offsets", "Show partition offsets, now or at a point in time")
+        .args(connection_args())
+        .next_help_heading("Partitions")
+        .args([
+            value("topic", "TOPIC", "Topic name or regular expression. May be repeated [default: all topics]"),
+            value("partitions", "N,...", "Partitions to show [default: all]"),
+            value("topic-partitions", "TOPIC:N,...", "Topics and partitions, such as t1:1,t2:0-3").long_help(
+                "Topics and partitions, such as t1:1,t2:0-3,t3,t4:5-,:-3. Replaces --topic and --partitions. A topic can be a \
+                 regular expression, or empty for all topics. Ranges exclude their end: 0-3 is 0, 1 and 2",
+            ),
+            flag("exclude-internal-topics", "Exclude internal topics"),
+        ])
+        .next_help_heading("Offsets")
+        .args([value("time", "TIME", "latest (default), earliest, or a time such as -2h").long_help(
+            "Offset to look up: latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), latest-tiered (-5) or \
+             earliest-pending-upload (-6). A time selects the first record at or after it: -2h, 2026-01-31, 2026-01-31T08:30:00 \
+             (UTC unless it has an offset), or Unix milliseconds [default: latest]",
+        )])
+        .after_help(
+            "Examples:\n  \
+             kafka-get-offsets --bootstrap-server localhost:9092 --topic orders\n  \
+             kafka-get-offsets --bootstrap-server localhost:9092 --topic orders --time -2h",
+        );
+    args::with_general_args(command)
+}
+
+/// Selects topics and some of their partitions.
+struct Filter {
+    /// A name or a pattern; `None` means all topics.
+    topic: Option<String>,
+    partitions: Partitions,
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    connect::require_servers(session, options)?;
+    connect::check_addresses(session, options, "bootstrap-server")?;
+    match work(session, options) {
+        Err(error) if session.compat() && !is_broken_pipe(&error) => {
+            let words = java_exception::message(&error);
+            Err(Failure::new(format!("Error occurred: {words}")).thrown_as(java_exception::behind(&error)).into())
+        }
+        other => other,
+    }
+}
+
+fn work(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    if options.has("topic-partitions") && (options.has("topic") || options.has("partitions")) {
+        return Err(Usage::new("--topic-partitions cannot be used with --topic or --partitions").into());
+    }
+    let spec = offset_spec(session, options)?;
+    let filters = filters(options)?;
+    let config = connect::admin_config(session, options, None)?;
+    runtime()?.block_on(async {
+        let admin = connect::admin(session, &config, "listTopics").await?;
+        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        let (partitions, mut exit) = matching(session, options, &admin, &filters).await?;
+        let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.into_iter().map(|partition| (partition, spec)).collect_map();
+        let results = session.with_progress("Reading offsets", admin.list_offsets(&specs, IsolationLevel::ReadUncommitted)).await;
+        let mut offsets = Vec::new();
+        for (partition, result) in results {
+            match result {
+                Ok(offset) => offsets.push((partition, offset)),
+                Err(error) if session.compat() => {
+                    let cause = java_exception::exception(&error);
+                    writeln!(session.err, "Skip getting offsets for topic-partition {partition} due to error: {cause}")?;
+                }
+                Err(error) => exit = session.report(&Failure::new(format!("{partition}: {error}")).caused_by(&error).into()),
+            }
+        }
+        print(session, offsets)?;
+        Ok(exit)
+    })
+}
+
+/// Reads `--time`. If it is a time, prints how the tool has understood it.
+fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<OffsetSpec> {
+    let asked = options.value("time")?.unwrap_or("latest");
+    if let Some((_, _, spec)) = WORDS.iter().find(|(word, number, _)| *word == asked || asked.parse() == Ok(*number)) {
+        return Ok(*spec);
+    }
+    if let Ok(timestamp) = asked.parse::<i64>() {
+        // Kafka's tool takes any number, and this one changes nothing, so a warning is enough.
+        if let Some(doubt) = time::other_unit(asked).filter(|_| !session.compat()) {
+            session.warn(doubt);
+        }
+        return Ok(OffsetSpec::Timestamp(timestamp));
+    }
+    if session.compat() {
+        let known = "-1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / \
+                     -6 or earliest-pending-upload";
+        let message = format!("Malformed time argument {asked}. Please use {known}, or a specified long format timestamp");
+        return Err(Failure::new(message).into());
+    }
+    let moment = time::moment(asked, SystemClock::new().now_ms()).map_err(|error| {
+        let words = listed(WORDS.map(|(word, ..)| word), "or");
+        Usage(format!("--time: {error}; or one of {words}"))
+    })?;
+    if !session.quiet() {
+        session.warn(format_args!("offsets since {}", time::utc_and_local_text(moment)));
+    }
+    Ok(OffsetSpec::Timestamp(moment.max(0)))
+}
+
+/// Returns the filters that the arguments describe.
+fn filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
+    if let Some(rules) = options.value("topic-partitions")? {
+        // Java's `split` drops empty parts at the end too.
+        let kept = rules.trim_end_matches(',');
+        let rules: Vec<&str> = if kept.is_empty() && !rules.is_empty() { Vec::new() } else { kept.split(',').collect() };
+        return rules.into_iter().map(|rule| Ok(filter(options, rule)?)).collect();
+    }
+    let partitions = match options.value("partitions")?.filter(|text| !text.is_empty()) {
+        // Kafka's tool does not accept ranges here.
+        Some(text) => Partitions::parse(text)
+            .filter(|_| !(options.is_worded_by_kafka() && text.contains('-')))
+            .ok_or_else(|| Usage(format!("--partitions expects a comma separated list of numeric partition ids, but received: {text}")))?,
+        None => Partitions::all(),
+    };
+    if options.is_worded_by_kafka() {
+        return Ok(vec![Filter { topic: options.value("topic")?.map(str::to_owned), partitions }]);
+    }
+    let topics = options.values("topic");
+    let all = topics.is_empty().then_some(None);
+    let topics = topics.into_iter().map(|topic| Some(topic.to_owned())).chain(all);
+    Ok(topics.map(|topic| Filter { topic, partitions: partitions.clone() }).collect())
+}
+
+/// Parses `TOPIC:RANGE`, of which each half may be missing.
+fn filter(options: &Options, rule: &str) -> Result<Filter, Usage> {
+    let (topic, range) = rule.split_once(':').unwrap_or((rule, ""));
+    let partitions = topic_partitions::range(range).map(Partitions::from).ok_or_else(|| {
+        options.mistake(
+            format!("org.apache.kafka.tools.TerseException: Invalid rule specification: {rule}"),
+            format!("--topic-partitions: '{rule}' is not TOPIC:PARTITION, as in orders:0, orders:0-3 or orders"),
+        )
+    })?;
+    Ok(Filter { topic: Some(topic.to_owned()).filter(|topic| !topic.is_empty()), partitions })
+}
+
+/// Returns the partitions that the filters select. If a filter names a topic or a partition that
+/// does not exist, reports an error and returns a failure as the exit code.
+async fn matching(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    filters: &[Filter],
+) -> anyhow::Result<(Vec<TopicPartition>, Exit)> {
+    let listings = session.with_progress("Listing topics", admin.list_topics()).await?;
+    let all: Vec<Candidate> = listings.into_iter().map(|it| Candidate { name: it.name, internal: it.is_internal }).collect();
+    let metadata = admin.cluster().metadata();
+    let mut found: Vec<TopicPartition> = Vec::new();
+    let mut failures = Vec::new();
+    for filter in filters {
+        let wanted: Vec<String> = filter.topic.iter().cloned().collect();
+        let selection = select::select(&all, &wanted, options.has("exclude-internal-topics"), !session.compat())?;
+        for name in &selection.missing {
+            failures.push(select::not_listed(admin, name, &all, false).await);
+        }
+        let topics = selection.names.iter().filter_map(|name| metadata.topic(name));
+        let before = found.len();
+        let mut most = 0;
+        for topic in topics {
+            most = most.max(topic.partitions.len() as i32);
+            let numbers = topic.partitions.iter().map(|partition| partition.partition).filter(|it| filter.partitions.contains(*it));
+            found.extend(numbers.map(|number| TopicPartition::new(topic.name.clone(), number)));
+        }
+        if let [name] = &selection.names[..]
+            && !selection.by_pattern
+            && let Some(missing) = filter.partitions.first_missing(most)
+        {
+            let failure = Failure::new(format!("topic '{name}' has no partition {missing}"));
+            failures.push(failure.advise(format!("the last one is {}", most - 1)));
+        } else if found.len() == before && most > 0 {
+            failures.push(Failure::new("no topic has such a partition").advise(format!("the last one is {}", most - 1)));
+        }
+    }
+    found.shared_sort();
+    found.dedup();
+    if session.compat() && found.is_empty() {
+        return Err(Failure::new("Could not match any topic-partitions with the specified filters").into());
+    }
+    let mut exit = Exit::SUCCESS;
+    if !session.compat() {
+        if found.is_empty() && failures.is_empty() {
+            failures.push(Failure::new("there are no topics"));
+        }
+        for failure in failures {
+            exit = session.report(&failure.into());
+        }
+    }
+    Ok((found, exit))
+}
+
+fn print(session: &mut Session, mut offsets: Vec<(TopicPartition, ListedOffset)>) -> anyhow::Result<()> {
+    match session.format() {
+        Format::Plain => {
+            // Kafka sorts partitions by their text, so 10 comes before 2.
+            offsets.shared_sort_by_key(|(partition, _)| partition.to_string());
+            for (TopicPartition { topic, partition }, listed) in offsets.iter().filter(|(_, listed)| listed.offset >= 0) {
+                writeln!(session.out, "{topic}:{partition}:{}", listed.offset)?;
+            }
+        }
+        Format::Json => {
+            let known = |number: i64| (number >= 0).then_some(number);
+            let row = |(partition, listed): &(TopicPartition, ListedOffset)| {
+                let (offset, timestamp) = (known(listed.offset), known(listed.timestamp));
+                json!({"topic": partition.topic, "partition": partition.partition, "offset": offset, "timestamp": timestamp})
+            };
+            print_json(session, &offsets.iter().map(row).collect::<Vec<Value>>())?;
+        }
+        Format::Table if offsets.is_empty() => {}
+        Format::Table => {
+            let with_times = offsets.iter().any(|(_, listed)| listed.timestamp >= 0);
+            let mut columns = vec![text("TOPIC").cut(Cut::Middle), number("PARTITION").or("PART"), number("OFFSET")];
+            columns.extend(with_times.then(|| text("TIME")));
+            let mut table = Table::new(columns);
+            for (partition, listed) in &offsets {
+                let shown = |number: i64, text: String| TableCell::from(if number >= 0 { text } else { "-".to_owned() });
+                let mut row =
+                    vec![TableCell::from(&partition.topic), partition.partition.into(), shown(listed.offset, listed.offset.to_string())];
+                row.extend(with_times.then(|| shown(listed.timestamp, time::local_text(listed.timestamp))));
+                table.row(row);
+            }
+            table.print(session)?;
+        }
+    }
+    Ok(())
+}

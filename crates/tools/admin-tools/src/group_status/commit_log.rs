@@ -1,0 +1,87 @@
+//! Reads the times of groups' last commits from the end of `__consumer_offsets`, because no request
+//! returns them.
+
+use std::collections::BTreeMap;
+
+use bytes::Buf;
+use ottla_client::ConsumerRecord;
+use ottla_client::admin::{Admin, IsolationLevel};
+use ottla_client::internal::lag::Scanner;
+use ottla_wire::common::topic_name::CONSUMER_OFFSETS;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::java::hash::hash_code;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::commits::{Commits, REGULAR_COMMITS};
+use super::group::GroupStatus;
+use super::load;
+
+/// The number of records that are read from each partition, which is about a megabyte.
+const TAIL_RECORDS: i64 = 10_000;
+
+/// A group's commits for one partition.
+#[derive(Default)]
+struct History {
+    commits: Commits,
+    offset: Option<i64>,
+    /// The number of commits since the group's members last changed.
+    since_membership_change: usize,
+}
+
+/// Adds their last commits to groups that have no members. Failures leave them unknown.
+pub(super) async fn read(admin: &Admin, scanner: &mut Scanner<'_>, groups: Vec<&mut GroupStatus>) {
+    if groups.is_empty() || scanner.denied.contains(CONSUMER_OFFSETS) {
+        return;
+    }
+    let (mut logs, error) = load::logs(admin, &[CONSUMER_OFFSETS.to_owned()], &|_| true, load::END_AND_START).await;
+    if error.is_some_and(|error| error.is(ErrorCode::TopicAuthorizationFailed)) {
+        scanner.denied.insert(CONSUMER_OFFSETS.to_owned());
+    }
+    let Some(logs) = logs.remove(CONSUMER_OFFSETS).filter(|logs| !logs.is_empty()) else { return };
+    let partition_of = |group: &str| TopicPartition::new(CONSUMER_OFFSETS, hash_code(group).checked_abs().unwrap_or(0) % logs.len() as i32);
+    // By group, and by the rest of the record's key, which is the topic and the partition.
+    let (mut histories, mut ranges) = (BTreeMap::<Vec<u8>, BTreeMap<Vec<u8>, History>>::new(), BTreeMap::new());
+    for group in &groups {
+        let partition = partition_of(&group.name);
+        let log = logs[partition.partition as usize];
+        if let Some((start, end)) = log.start.zip(log.end).filter(|_| !log.is_empty()) {
+            ranges.insert(partition, start.max(end - TAIL_RECORDS)..end);
+            histories.insert(group.name.clone().into_bytes(), BTreeMap::new());
+        }
+    }
+    let mut visit = |_: &TopicPartition, record: &ConsumerRecord, _: Option<i64>| {
+        replay(record, &mut histories);
+        record.offset + 1
+    };
+    let complete = scanner.scan(ranges, IsolationLevel::ReadUncommitted, &mut visit).await;
+    for group in groups.into_iter().filter(|group| complete.contains(&partition_of(&group.name))) {
+        let own = histories.remove(group.name.as_bytes()).unwrap_or_default().into_values();
+        let mut latest = own.max_by_key(|history| history.commits.last_ms()).unwrap_or_default();
+        latest.commits.are_without_members = latest.since_membership_change >= REGULAR_COMMITS;
+        group.commits.merge(latest.commits, group.sampled_ms);
+    }
+}
+
+/// Every key begins with its type and the group id. The value of a commit begins with its version
+/// and the offset.
+fn replay(record: &ConsumerRecord, histories: &mut BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, History>>) -> Option<()> {
+    let mut key = record.key.as_deref()?;
+    let (record_type, length) = (key.try_get_i16().ok()?, key.try_get_u16().ok()?);
+    let (group, partition) = key.split_at_checked(length.into())?;
+    let histories = histories.get_mut(group)?;
+    match (record_type, record.value.as_deref()) {
+        (0 | 1, Some(value)) => {
+            let offset = Some(value.get(2..)?.try_get_i64().ok()?);
+            let history = histories.entry(partition.to_vec()).or_default();
+            if offset >= history.offset {
+                history.commits.add(record.timestamp);
+            }
+            history.commits.repeat_offsets = offset == history.offset;
+            history.offset = offset;
+            history.since_membership_change += 1;
+        }
+        (0 | 1, None) => _ = histories.remove(partition),
+        _ => histories.values_mut().for_each(|history| history.since_membership_change = 0),
+    }
+    Some(())
+}

@@ -1,0 +1,186 @@
+//! One sample of a group, and its totals.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::admin::{ConsumerGroupDescription, GroupState, GroupType};
+use ottla_client::internal::lag::Position;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+
+use super::commits::Commits;
+use super::trend::{Rates, Trend};
+use crate::group_tools::lag::Lag;
+
+#[derive(Clone, Debug, Default)]
+pub struct Member {
+    pub id: String,
+    pub client_id: String,
+    pub host: String,
+    pub instance_id: Option<String>,
+    pub assignment: BTreeSet<TopicPartition>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct OpenTransaction {
+    pub(super) transactional_id: String,
+    pub(super) start_ms: Option<i64>,
+}
+
+/// The time in which a partition has had unread offsets, and the same committed offset.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wait {
+    pub(super) since_ms: i64,
+    /// Whether it began at an unknown time before the first sample.
+    pub(super) began_earlier: bool,
+    /// The end of the readable offsets at `since_ms`.
+    pub(super) first_end: Option<i64>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct PartitionStatus {
+    pub position: Position,
+    pub leader_epoch: Option<i32>,
+    /// An index into the group's members.
+    pub member: Option<usize>,
+    /// The transaction that blocks the group here, if its coordinator has named it.
+    pub(super) transaction: Option<OpenTransaction>,
+    pub(super) wait: Option<Wait>,
+}
+
+#[derive(Clone, Debug)]
+pub struct GroupStatus {
+    pub name: String,
+    pub kind: GroupType,
+    /// Empty if no member has ever joined.
+    pub protocol: String,
+    pub state: GroupState,
+    /// `None` until the group has been described.
+    pub members: Option<Vec<Member>>,
+    /// The partitions that have a committed offset or a member, in order.
+    pub partitions: Vec<(TopicPartition, PartitionStatus)>,
+    /// For each topic, the number of partitions that may have records but have no committed offset.
+    pub(super) uncommitted: BTreeMap<String, usize>,
+    /// Whether the next records were looked up. Otherwise only the offsets are known.
+    pub(crate) is_inspected: bool,
+    pub sampled_ms: i64,
+    pub(super) commits: Commits,
+    pub(super) trend: Trend,
+}
+
+impl From<ConsumerGroupDescription> for GroupStatus {
+    fn from(group: ConsumerGroupDescription) -> GroupStatus {
+        let members = group.members.into_iter().map(|it| Member {
+            id: it.member_id,
+            client_id: it.client_id,
+            host: it.host,
+            instance_id: it.group_instance_id,
+            assignment: it.assignment,
+        });
+        let protocol = if group.is_simple_consumer_group { "" } else { "consumer" };
+        GroupStatus { members: Some(members.collect()), ..GroupStatus::new(group.group_id, group.type_, protocol.to_owned(), group.state) }
+    }
+}
+
+impl GroupStatus {
+    pub(super) fn new(name: String, kind: GroupType, protocol: String, state: GroupState) -> GroupStatus {
+        let (partitions, uncommitted, commits, trend) = Default::default();
+        GroupStatus {
+            name,
+            kind,
+            protocol,
+            state,
+            members: None,
+            partitions,
+            uncommitted,
+            is_inspected: false,
+            sampled_ms: SystemClock::new().now_ms(),
+            commits,
+            trend,
+        }
+    }
+
+    pub fn members(&self) -> &[Member] {
+        self.members.as_deref().unwrap_or_default()
+    }
+
+    pub fn member_of(&self, partition: &PartitionStatus) -> Option<&Member> {
+        self.members().get(partition.member?)
+    }
+
+    pub(super) fn partition(&self, partition: &TopicPartition) -> Option<&PartitionStatus> {
+        Some(&self.partitions[self.partitions.binary_search_by(|(other, _)| other.cmp(partition)).ok()?].1)
+    }
+
+    pub(crate) fn positions(&self) -> impl Iterator<Item = &Position> + Clone {
+        self.partitions.iter().map(|(_, partition)| &partition.position)
+    }
+
+    pub fn topics(&self) -> impl Iterator<Item = &str> {
+        self.partitions.chunk_by(|(one, _), (other, _)| one.topic == other.topic).map(|same| same[0].0.topic.as_str())
+    }
+
+    pub fn reads(&self, topic: &str) -> bool {
+        self.partitions.binary_search_by(|(partition, _)| partition.topic.as_str().cmp(topic)).is_ok()
+    }
+
+    /// Drops the partitions of all other topics. Returns whether any partition is left.
+    pub(crate) fn retain_topics(&mut self, topics: &BTreeSet<&str>) -> bool {
+        self.partitions.retain(|(partition, _)| topics.contains(partition.topic.as_str()));
+        self.uncommitted.retain(|topic, _| topics.contains(topic.as_str()));
+        !self.partitions.is_empty()
+    }
+
+    /// Returns the status in one topic, if the group reads it.
+    pub(crate) fn for_topic(&self, topic: &str) -> Option<GroupStatus> {
+        let mut group = self.reads(topic).then(|| self.clone())?;
+        group.retain_topics(&[topic].into());
+        Some(group)
+    }
+
+    /// Returns the sum of the lags that Kafka's tool prints.
+    pub(crate) fn offset_lag(&self) -> Lag {
+        // A partition that never had a record has no lag, even without a committed offset.
+        Lag::sum(self.positions().map(|it| it.offset_lag().or(it.log.end.filter(|end| *end == 0))))
+    }
+
+    /// Returns the sum of the lags that [`GroupStatus::lag_in`] returns.
+    pub fn lag(&self) -> Lag {
+        if !self.is_inspected {
+            return self.offset_lag();
+        }
+        let is_unknown = |it: &Position| it.unread().is_none() || it.offset_lag().is_some_and(i64::is_negative);
+        let is_partial = self.partitions.is_empty() || !self.uncommitted.is_empty() || self.positions().any(is_unknown);
+        Lag { total: self.unread().or((!is_partial).then_some(0)), is_partial }
+    }
+
+    /// Returns the lag that people see: the unread offsets if they were looked up, and else Kafka's.
+    pub fn lag_in(&self, position: &Position) -> Option<i64> {
+        if self.is_inspected && position.offset_lag()? >= 0 { position.unread() } else { position.offset_lag() }
+    }
+
+    /// Returns the unread offsets of the partitions in which they are known, if there is one.
+    pub fn unread(&self) -> Option<i64> {
+        self.positions().filter(|it| it.committed.is_some()).filter_map(Position::unread).reduce(i64::saturating_add)
+    }
+
+    pub fn deleted(&self) -> i64 {
+        self.positions().map(Position::deleted).fold(0, i64::saturating_add)
+    }
+
+    /// Returns the age of the oldest unread record that is known.
+    pub fn lag_ms(&self) -> Option<i64> {
+        Position::max_lag_ms(self.positions().filter(|it| it.committed.is_some()), self.sampled_ms)
+    }
+
+    pub fn rates(&self) -> Rates {
+        let rates = self.trend.rates(self.commits.interval_ms());
+        // The progress of the other partitions must not hide one that stands still.
+        let is_stuck =
+            self.partitions.iter().any(|(_, it)| it.wait.is_some_and(|wait| self.sampled_ms - wait.since_ms >= self.commits.timeout_ms()));
+        Rates { seconds_to_catch_up: rates.seconds_to_catch_up.filter(|seconds| *seconds > 0.0 || !is_stuck), ..rates }
+    }
+
+    pub fn lag_graph(&self) -> String {
+        self.trend.graph()
+    }
+}

@@ -1,0 +1,174 @@
+//! Requests the groups of all types, their members and offsets, and the offsets of their topics. Every
+//! request is for many groups or partitions, and a failure leaves only its own part unknown.
+
+use std::collections::BTreeMap;
+
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec, Results};
+use ottla_client::internal::lag::{LogOffsets, Position};
+use ottla_client::internal::offsets_of_groups;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::{Collect, SharedSort};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::group::{GroupStatus, Member, PartitionStatus};
+use crate::streams_groups::offsets::assigned_to;
+
+/// The offsets of each topic's partitions, by their numbers.
+pub type Logs = BTreeMap<String, Vec<LogOffsets>>;
+
+/// A ListOffsets request, and the field for its result.
+pub type OffsetQuery = (OffsetSpec, IsolationLevel, fn(&mut LogOffsets) -> &mut Option<i64>);
+
+pub(super) const END: &[OffsetQuery] = ALL_OFFSETS.split_at(1).0;
+pub(super) const END_AND_START: &[OffsetQuery] = ALL_OFFSETS.split_at(2).0;
+pub const ALL_OFFSETS: &[OffsetQuery] = &[
+    (OffsetSpec::Latest, IsolationLevel::ReadUncommitted, |log| &mut log.end),
+    (OffsetSpec::Earliest, IsolationLevel::ReadUncommitted, |log| &mut log.start),
+    (OffsetSpec::Latest, IsolationLevel::ReadCommitted, |log| &mut log.stable),
+];
+
+/// Returns the groups in order, without members and offsets. With an error, some may be missing.
+pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
+    let mut listed = match admin.list_groups(&ListGroupsFilter::default()).await {
+        Ok(listed) => listed,
+        Err(error) => return (Vec::new(), Some(error)),
+    };
+    listed.groups.shared_sort_by(|one, other| one.group_id.cmp(&other.group_id));
+    listed.groups.dedup_by(|one, other| one.group_id == other.group_id);
+    let groups = listed.groups.into_iter().map(|it| {
+        GroupStatus::new(it.group_id, it.type_.unwrap_or(GroupType::Classic), it.protocol, it.state.unwrap_or(GroupState::Unknown))
+    });
+    (groups.collect(), listed.errors.into_iter().next().map(|(_, error)| error))
+}
+
+impl GroupStatus {
+    /// Returns whether its members read topics, unlike Connect's workers, for example.
+    pub(crate) fn has_consumer_protocol(&self) -> bool {
+        self.kind != GroupType::Classic || matches!(self.protocol.as_str(), "" | "consumer")
+    }
+}
+
+fn names(groups: &[GroupStatus], is_wanted: fn(&GroupStatus) -> bool) -> Vec<String> {
+    groups.iter().filter(|group| is_wanted(group)).map(|group| group.name.clone()).collect()
+}
+
+async fn describe(admin: &Admin, groups: &[GroupStatus]) -> Results<String, (GroupState, Vec<Member>)> {
+    let member = |id, client_id, host, instance_id, assignment| Member { id, client_id, host, instance_id, assignment };
+    let mut all = Results::new();
+    let mut classic = names(groups, |it| !it.has_consumer_protocol());
+    let consumers = names(groups, |it| it.has_consumer_protocol() && matches!(it.kind, GroupType::Classic | GroupType::Consumer));
+    for (name, group) in admin.describe_consumer_groups(&consumers).await {
+        match group {
+            // Its assignments cannot be decoded, but its state and offsets do not depend on them.
+            Err(error) if error.is(ErrorCode::UnknownServerError) => classic.push(name),
+            group => _ = all.insert(name, group.map(GroupStatus::from).map(|group| (group.state, group.members.unwrap_or_default()))),
+        }
+    }
+    for (name, group) in admin.describe_classic_groups(&classic).await {
+        let described = group.map(|group| {
+            let members = group.members.into_iter().map(|it| member(it.member_id, it.client_id, it.host, it.group_instance_id, [].into()));
+            (group.state, members.collect())
+        });
+        all.insert(name, described);
+    }
+    for (name, group) in admin.describe_share_groups(&names(groups, |it| it.kind == GroupType::Share)).await {
+        let described = group.map(|group| {
+            (group.state, group.members.into_iter().map(|it| member(it.member_id, it.client_id, it.host, None, it.assignment)).collect())
+        });
+        all.insert(name, described);
+    }
+    for (name, group) in admin.describe_streams_groups(&names(groups, |it| it.kind == GroupType::Streams)).await {
+        let described = group.map(|group| {
+            let members = group.members.iter().map(|it| (it.clone(), assigned_to(&group, it)));
+            (group.state, members.map(|(it, assignment)| member(it.member_id, it.client_id, it.host, it.instance_id, assignment)).collect())
+        });
+        all.insert(name, described);
+    }
+    all
+}
+
+/// Keeps the first error, unless it says that a group was deleted after it had been listed.
+fn keep_first(result: &mut Result<(), ClientError>, error: ClientError) {
+    if result.is_ok() && !error.is(ErrorCode::GroupIdNotFound) {
+        *result = Err(error);
+    }
+}
+
+/// Fills in as many of the listed groups as possible, and returns the first error.
+pub async fn members_and_offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
+    let (mut described, mut result) = (describe(admin, groups).await, Ok(()));
+    for group in groups.iter_mut() {
+        match described.remove(&group.name) {
+            Some(Ok((state, members))) => (group.state, group.members) = (state, Some(members)),
+            Some(Err(error)) => keep_first(&mut result, error),
+            None => {}
+        }
+    }
+    result.and(offsets(admin, groups).await)
+}
+
+/// Fills in the partitions of the groups that have been described, and returns the first error.
+pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
+    let mut committed = offsets_of_groups(admin, &names(groups, |it| it.members.is_some() && it.kind != GroupType::Share)).await;
+    let shares = names(groups, |it| it.members.is_some() && it.kind == GroupType::Share).into_iter().map(|name| (name, None)).collect_map();
+    let (mut shares, mut result) = (admin.list_share_group_offsets(&shares).await, Ok(()));
+    for group in groups {
+        let mut partitions = BTreeMap::<TopicPartition, PartitionStatus>::new();
+        let mut add = |partition, offset, leader_epoch, share_lag| {
+            let position = Position { committed: Some(offset), share_lag, ..Position::default() };
+            partitions.insert(partition, PartitionStatus { position, leader_epoch, ..PartitionStatus::default() });
+        };
+        match (committed.remove(&group.name), shares.remove(&group.name)) {
+            (Some(Ok(offsets)), _) => known(offsets).for_each(|(partition, it)| add(partition, it.offset, it.leader_epoch, None)),
+            (_, Some(Ok(offsets))) => known(offsets).for_each(|(partition, it)| add(partition, it.start_offset, None, it.lag)),
+            (Some(Err(error)), _) | (_, Some(Err(error))) => keep_first(&mut result, error),
+            (None, None) => {}
+        }
+        for (index, member) in group.members().iter().enumerate() {
+            member.assignment.iter().for_each(|partition| partitions.entry(partition.clone()).or_default().member = Some(index));
+        }
+        group.partitions = partitions.into_iter().collect();
+    }
+    result
+}
+
+fn known<T>(offsets: Results<TopicPartition, Option<T>>) -> impl Iterator<Item = (TopicPartition, T)> {
+    offsets.into_iter().filter_map(|(partition, offset)| Some((partition, offset.ok()??)))
+}
+
+/// Returns the offsets of the wanted partitions that have a leader, and the first error.
+pub(crate) async fn logs(
+    admin: &Admin,
+    topics: &[String],
+    is_wanted: &(dyn Fn(&TopicPartition) -> bool + Sync),
+    queries: &[OffsetQuery],
+) -> (Logs, Option<ClientError>) {
+    let (mut logs, mut specs, mut first_error) = (Logs::new(), BTreeMap::new(), None);
+    for (topic, description) in admin.describe_topics(topics).await {
+        match description {
+            Ok(description) => {
+                let led =
+                    description.partitions.iter().filter(|it| it.leader.is_some()).map(|it| TopicPartition::new(&topic, it.partition));
+                specs.extend(led.filter(is_wanted).map(|partition| (partition, OffsetSpec::Latest)));
+                logs.insert(topic, vec![LogOffsets::default(); description.partitions.len()]);
+            }
+            Err(error) => _ = first_error.get_or_insert(error),
+        }
+    }
+    for (spec, isolation, field) in queries {
+        specs.values_mut().for_each(|it| *it = *spec);
+        for (partition, listed) in admin.list_offsets(&specs, *isolation).await {
+            match (listed, logs.get_mut(&partition.topic).and_then(|logs| logs.get_mut(partition.partition as usize))) {
+                (Ok(listed), Some(log)) => *field(log) = Some(listed.offset),
+                (Ok(_), None) => {}
+                (Err(error), _) => {
+                    // A leader that does not respond costs only one timeout.
+                    specs.remove(&partition);
+                    first_error.get_or_insert(error);
+                }
+            }
+        }
+    }
+    (logs, first_error)
+}

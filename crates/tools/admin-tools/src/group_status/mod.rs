@@ -1,0 +1,48 @@
+//! The status of a group: how far it is behind, whether it makes progress, and why not. `lag`,
+//! `kafka-consumer-groups`, `browse`, `topics describe`, resets, `copy` and the console all use it.
+//!
+//! `load` reads members and offsets, and `update` adds what takes a look into the logs or an earlier
+//! sample. `status` has the rules, and `explain` the words. The figures of a single partition are in
+//! the client, where the broker's metrics share them.
+//!
+//! Invariant: only Kafka's protocol is used, and a figure that cannot be determined is `None`.
+
+pub mod commit_log;
+pub mod commits;
+pub mod explain;
+pub mod group;
+pub mod load;
+pub mod status;
+#[cfg(test)]
+pub mod tests;
+pub mod trend;
+pub mod update;
+
+use anyhow::Context;
+pub use explain::{Note, duration_text};
+pub use group::{GroupStatus, Member, PartitionStatus};
+pub use status::Status;
+pub use trend::Rates;
+pub use update::{Detail, Tracker};
+pub use update::{Lookups, update};
+
+use ottla_client::admin::{Admin, ConsumerGroupDescription};
+
+/// Returns the groups of every type that read one of these topics, with their status in them.
+pub async fn of_topics(admin: &Admin, topics: &[String]) -> anyhow::Result<Vec<GroupStatus>> {
+    let (mut groups, error) = load::list(admin).await;
+    error.map_or(Ok(()), Err).context("cannot list the groups")?;
+    load::members_and_offsets(admin, &mut groups).await?;
+    let topics = topics.iter().map(String::as_str).collect();
+    groups.retain_mut(|group| group.retain_topics(&topics));
+    Tracker::new(Detail::Status).sample(admin, &mut groups).await;
+    Ok(groups)
+}
+
+/// Returns a warning for each group whose application does not join it. The brokers accept a reset
+/// of such a group even while the application runs.
+pub async fn reset_warnings(admin: &Admin, groups: Vec<ConsumerGroupDescription>) -> Vec<String> {
+    let mut groups: Vec<GroupStatus> = groups.into_iter().map(GroupStatus::from).collect();
+    Tracker::new(Detail::Status).lookups.last_commits(admin, groups.iter_mut().collect()).await;
+    groups.iter().filter_map(GroupStatus::reset_warning).collect()
+}

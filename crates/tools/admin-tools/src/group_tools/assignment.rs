@@ -1,0 +1,39 @@
+//! Formats assigned partitions as text and as JSON.
+
+use std::collections::BTreeMap;
+
+use ottla_cli::output::MISSING;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::SharedSort;
+use serde::Serialize;
+
+/// Serializes the partitions as an object with the partition numbers of each topic.
+pub(crate) fn as_names<S: serde::Serializer>(partitions: &[TopicPartition], serializer: S) -> Result<S::Ok, S::Error> {
+    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for partition in partitions {
+        topics.entry(&partition.topic).or_default().push(partition.partition);
+    }
+    topics.serialize(serializer)
+}
+
+/// Formats partitions as `a:0,1;b:2`.
+pub(crate) fn assignment_text(partitions: &[TopicPartition]) -> String {
+    if partitions.is_empty() {
+        return MISSING.to_owned();
+    }
+    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for partition in partitions {
+        topics.entry(&partition.topic).or_default().push(partition.partition);
+    }
+    let mut texts: Vec<String> = topics
+        .into_iter()
+        .map(|(topic, mut numbers)| {
+            numbers.sort_unstable();
+            let numbers: Vec<String> = numbers.iter().map(ToString::to_string).collect();
+            format!("{topic}:{}", numbers.join(","))
+        })
+        .collect();
+    // Kafka sorts the finished texts, in which a colon follows the topic's name.
+    texts.shared_sort();
+    texts.join(";")
+}

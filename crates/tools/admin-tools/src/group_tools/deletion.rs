@@ -1,0 +1,204 @@
+//! Runs `--delete`, which deletes groups and everything that the cluster stores about them.
+//!
+//! Source: `ConsumerGroupService.deleteGroups`, `ShareGroupService.deleteShareGroups`,
+//! `StreamsGroupService.deleteGroups`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::java_exception::{exception, thrown};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupState};
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use serde_json::json;
+
+use super::{Kind, explain, stop_members};
+
+/// Formats groups for a sentence: `'a', 'b'`.
+pub(crate) fn quoted<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
+    groups.into_iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ")
+}
+
+/// Why a group was not deleted: the error, and the message of Kafka's tool.
+struct Refusal {
+    error: ClientError,
+    kafka: String,
+}
+
+/// The result of a deletion.
+pub(crate) struct Deletion {
+    pub(crate) deleted: Vec<String>,
+    failed: BTreeMap<String, Refusal>,
+}
+
+/// Deletes groups after a question on a terminal, or with `--dry-run` prints what would be deleted.
+/// `also` completes the question with what is deleted together with the groups.
+pub(crate) async fn run(
+    session: &mut Session,
+    options: &Options,
+    (admin, servers): (&Admin, &str),
+    kind: Kind,
+    ids: &[String],
+    also: &str,
+) -> anyhow::Result<Exit> {
+    if options.has("dry-run") {
+        return preview(session, admin, kind, ids).await;
+    }
+    match delete(session, options, (admin, servers), kind, ids, also).await? {
+        Some(deletion) => print(session, admin, kind, deletion).await,
+        None => Ok(Exit::FAILURE),
+    }
+}
+
+/// Deletes groups after a question on a terminal. Returns `None` if the user declined.
+pub(crate) async fn delete(
+    session: &mut Session,
+    options: &Options,
+    (admin, servers): (&Admin, &str),
+    kind: Kind,
+    ids: &[String],
+    also: &str,
+) -> anyhow::Result<Option<Deletion>> {
+    let mut failed = match kind {
+        Kind::Consumer if session.compat() => BTreeMap::new(),
+        Kind::Consumer => of_other_kinds(admin, ids).await,
+        Kind::Share | Kind::Streams => refusals(admin, kind, ids).await?,
+    };
+    let ids: Vec<String> = ids.iter().filter(|id| !failed.contains_key(*id)).cloned().collect();
+    let all = options.has("all-groups");
+    if all && !ids.is_empty() && !session.compat() {
+        session.announce("These groups will be deleted", &ids)?;
+    }
+    let what = if let [id] = &ids[..] { format!("group '{id}'") } else { format!("{} groups", ids.len()) };
+    if !ids.is_empty() && !session.confirm(&format!("Delete {what} and {also} at {servers}?"), all)? {
+        return Ok(None);
+    }
+    let mut deleted = Vec::new();
+    for (id, result) in session.with_progress("Deleting groups", admin.delete_groups(&ids)).await {
+        match result {
+            Ok(()) => deleted.push(id),
+            Err(error) => drop(failed.insert(id, Refusal { kafka: exception(&error), error })),
+        }
+    }
+    Ok(Some(Deletion { deleted, failed }))
+}
+
+/// Finds the share and streams groups, which Kafka's tool for consumer groups would delete too.
+async fn of_other_kinds(admin: &Admin, ids: &[String]) -> BTreeMap<String, Refusal> {
+    let described = Kind::Consumer.members(admin, ids).await;
+    let is_unknown = |id: &&String| matches!(described.get(*id), Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound));
+    let unknown: Vec<String> = ids.iter().filter(is_unknown).cloned().collect();
+    let mut found = BTreeMap::new();
+    for kind in [Kind::Share, Kind::Streams] {
+        for (id, _) in kind.members(admin, &unknown).await.into_iter().filter(|(_, members)| members.is_ok()) {
+            let error = ErrorCode::GroupIdNotFound.into();
+            found.insert(id, Refusal { kafka: exception(&error), error });
+        }
+    }
+    found
+}
+
+/// Finds the groups that must not be deleted. DeleteGroups accepts groups of any kind, so Kafka's
+/// tools for share and streams groups check them first.
+async fn refusals(admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<BTreeMap<String, Refusal>> {
+    let listed = admin.list_groups(&kind.filter()).await.map_err(thrown)?;
+    if let Some((_, error)) = listed.errors.into_iter().next() {
+        return Err(thrown(error));
+    }
+    let states: BTreeMap<String, Option<GroupState>> = listed.groups.into_iter().map(|group| (group.group_id, group.state)).collect_map();
+    let (noun, title) = (kind.noun(), if kind == Kind::Share { "Share" } else { "Streams" });
+    let refusal = |id: &String| {
+        let (code, kafka) = match states.get(id) {
+            None if kind == Kind::Share => {
+                (ErrorCode::GroupIdNotFound, format!("java.lang.IllegalArgumentException: Group '{id}' is not a {noun} group."))
+            }
+            None => {
+                let text = format!("java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a {noun} group.");
+                (ErrorCode::GroupIdNotFound, text)
+            }
+            Some(Some(GroupState::Dead)) => {
+                (ErrorCode::GroupIdNotFound, format!("java.lang.IllegalStateException: {title} group '{id}' group state is DEAD."))
+            }
+            Some(None | Some(GroupState::Empty)) => return None,
+            Some(Some(_)) => {
+                let text = format!("org.apache.kafka.common.errors.GroupNotEmptyException: {title} group '{id}' is not EMPTY.");
+                (ErrorCode::NonEmptyGroup, text)
+            }
+        };
+        Some((id.clone(), Refusal { error: code.into(), kafka }))
+    };
+    Ok(ids.iter().filter_map(refusal).collect_map())
+}
+
+/// Prints the result of a deletion and returns the exit code.
+pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, deletion: Deletion) -> anyhow::Result<Exit> {
+    let Deletion { deleted, failed } = deletion;
+    let noun = kind.noun();
+    if session.format() == Format::Json {
+        let change = |id: &String| json!({"group": id, "change": "deleted", "dryRun": false});
+        print_json(session, &deleted.iter().map(change).collect::<Vec<_>>())?;
+    } else if failed.is_empty() {
+        // Kafka's tool prints quotes even if there is no name.
+        let is_empty_name = deleted.is_empty() && kind == Kind::Streams && session.compat();
+        let names = if is_empty_name { "''".to_owned() } else { session.shown(&quoted(&deleted)) };
+        writeln!(session.out, "Deletion of requested {noun} groups ({names}) was successful.")?;
+    }
+    if failed.is_empty() {
+        return Ok(Exit::SUCCESS);
+    }
+    let end = if kind == Kind::Streams { "." } else { "" };
+    if session.compat() {
+        writeln!(session.out, "\nError: Deletion of some {noun} groups failed:")?;
+        for (id, refusal) in &failed {
+            writeln!(session.out, "* Group '{id}' could not be deleted due to: {}", refusal.kafka)?;
+        }
+        if !deleted.is_empty() {
+            writeln!(session.out, "\nThese {noun} groups were deleted successfully: {}{end}", quoted(&deleted))?;
+        }
+        return Ok(Exit::SUCCESS);
+    }
+    for (id, refusal) in failed {
+        let failure = explain(admin, kind, &id, refusal.error).await;
+        session.report(&failure);
+    }
+    if !deleted.is_empty() && session.format() != Format::Json {
+        let names = session.shown(&quoted(&deleted));
+        writeln!(session.out, "These {noun} groups were deleted successfully: {names}{end}")?;
+    }
+    Ok(Exit::FAILURE)
+}
+
+/// Prints what a deletion would do, and sends no request that changes anything.
+pub(crate) async fn preview(session: &mut Session, admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<Exit> {
+    let mut exit = Exit::SUCCESS;
+    let mut deletable = Vec::new();
+    for (id, members) in kind.members(admin, ids).await {
+        match members {
+            Ok(0) if session.format() == Format::Json => {
+                deletable.push(json!({"group": id, "change": "deleted", "dryRun": true}));
+            }
+            Ok(0) => {
+                let name = session.shown(&id);
+                writeln!(session.out, "Group '{name}' would be deleted.")?;
+            }
+            Ok(members) => {
+                exit = Exit::FAILURE;
+                let failure = Failure::new(format!("group '{id}' could not be deleted")).advise(stop_members(members));
+                session.report(&failure.into());
+            }
+            Err(error) => {
+                let failure = explain(admin, kind, &id, error).await;
+                exit = session.report(&failure);
+            }
+        }
+    }
+    if session.format() == Format::Json {
+        print_json(session, &deletable)?;
+    }
+    Ok(exit)
+}

@@ -1,0 +1,52 @@
+//! Sums up the lag over all partitions of a group, and formats the line above the group's table.
+
+use ottla_cli::output::{Tone, or_missing, paint, pieces, printable};
+use unicode_width::UnicodeWidthStr;
+
+/// A sum of lags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lag {
+    /// `None` if no lag is known.
+    pub total: Option<i64>,
+    /// Whether the lag of some partitions is unknown, so that the real total may be higher than
+    /// `total`.
+    pub is_partial: bool,
+}
+
+impl Lag {
+    /// Adds up the lags of partitions. A lag is `None` if it is unknown.
+    pub fn sum(lags: impl IntoIterator<Item = Option<i64>>) -> Lag {
+        let lags: Vec<Option<i64>> = lags.into_iter().collect();
+        // If a topic was deleted and created again, the committed offset may be after its end. Such
+        // a negative lag must not reduce the sum.
+        let known: i64 = lags.iter().flatten().map(|lag| lag.max(&0)).sum();
+        let is_partial = lags.is_empty() || lags.iter().any(Option::is_none);
+        Lag { total: (known > 0 || !is_partial).then_some(known), is_partial }
+    }
+
+    /// Formats the sum: `12`, or `12+` if it may be higher, or a dash if it is unknown.
+    pub(crate) fn text(self) -> String {
+        let more = if self.is_partial && self.total.is_some() { "+" } else { "" };
+        or_missing(&self.total) + more
+    }
+}
+
+/// Returns the tone of a lag: good if there is none, otherwise a warning.
+pub fn lag_tone(lag: Option<i64>) -> Tone {
+    match lag {
+        Some(0) => Tone::Good,
+        Some(_) => Tone::Warning,
+        None => Tone::Quiet,
+    }
+}
+
+/// Returns a line such as `orders-readers: Stable, lag 12`, or several if it does not fit. The name
+/// is never cut, because it appears only here.
+pub(crate) fn heading(group: &str, says: &str, width: Option<usize>, color: bool) -> String {
+    let width = width.unwrap_or(usize::MAX);
+    let name = pieces(&printable(group), width.saturating_sub(1));
+    let used = name.last().map_or(0, |last| last.width());
+    let gap = if used + ": ".len() + says.width() > width { "\n  " } else { " " };
+    let name: Vec<String> = name.iter().map(|piece| paint(piece, Tone::Strong, color)).collect();
+    format!("{}:{gap}{says}", name.join("\n"))
+}

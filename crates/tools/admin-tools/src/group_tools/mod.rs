@@ -1,0 +1,232 @@
+//! Code that the tools for groups have in common: they select groups, choose new offsets for them,
+//! and show both.
+
+pub(crate) mod arguments;
+pub(crate) mod assignment;
+pub(crate) mod connection;
+pub(crate) mod delete_offsets;
+pub(crate) mod deletion;
+pub(crate) mod internal_topics;
+pub mod lag;
+pub(crate) mod list;
+pub mod other_group;
+pub mod partitions;
+mod plan_file;
+pub(crate) mod reset_flags;
+pub(crate) mod reset_report;
+pub(crate) mod resets;
+pub mod target;
+
+use std::io::Write;
+
+use ottla_cli::args::Options;
+use ottla_cli::connect::ConnectError;
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::java_exception;
+use ottla_cli::session::Session;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupState, GroupType, ListGroupsFilter, Results};
+use ottla_wire::common::suggest;
+use ottla_wire::internal::SharedSort;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+/// The time limit of a call if `--timeout` is not given.
+pub(crate) const TIMEOUT_MS: u64 = 30_000;
+
+/// A failure for which Kafka's tool has a report of its own.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct NotDeleted(String);
+
+/// The kind of groups that a tool manages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Groups of either consumer protocol, and groups that only have committed offsets.
+    Consumer,
+    Share,
+    Streams,
+}
+
+impl Kind {
+    /// Returns the word for a sentence such as "the share group".
+    pub(crate) fn noun(self) -> &'static str {
+        match self {
+            Kind::Consumer => "consumer",
+            Kind::Share => "share",
+            Kind::Streams => "streams",
+        }
+    }
+
+    /// Returns the filter that selects the groups of this kind.
+    pub fn filter(self) -> ListGroupsFilter {
+        match self {
+            Kind::Consumer => ListGroupsFilter {
+                states: Vec::new(),
+                types: vec![GroupType::Classic, GroupType::Consumer],
+                protocols: vec![String::new(), "consumer".to_owned()],
+            },
+            Kind::Share => ListGroupsFilter { types: vec![GroupType::Share], ..ListGroupsFilter::default() },
+            Kind::Streams => ListGroupsFilter { types: vec![GroupType::Streams], ..ListGroupsFilter::default() },
+        }
+    }
+
+    /// Returns the states that a group of this kind can have.
+    pub fn states(self) -> &'static [GroupState] {
+        use GroupState::{Assigning, CompletingRebalance, Dead, Empty, NotReady, PreparingRebalance, Reconciling, Stable};
+        match self {
+            Kind::Consumer => &[PreparingRebalance, CompletingRebalance, Stable, Dead, Empty, Assigning, Reconciling],
+            Kind::Share => &[Stable, Dead, Empty],
+            Kind::Streams => &[Stable, Dead, Empty, Assigning, Reconciling, NotReady],
+        }
+    }
+
+    /// Parses the states in the value of `--state`.
+    pub(crate) fn parse_states(self, text: &str) -> Result<Vec<GroupState>, Usage> {
+        let states: Vec<GroupState> = text.split(',').map(|name| GroupState::parse(&name.trim().replace('_', ""))).collect();
+        if states.iter().all(|state| self.states().contains(state)) {
+            return Ok(states);
+        }
+        let valid: Vec<&str> = self.states().iter().map(|state| state.name()).collect();
+        Err(Usage(format!("Invalid state list '{text}'. Valid states are: {}", valid.join(", "))))
+    }
+
+    /// Returns how many members each group has.
+    async fn members(self, admin: &Admin, groups: &[String]) -> Results<String, usize> {
+        match self {
+            Kind::Consumer => counted(admin.describe_consumer_groups(groups).await, |group| group.members.len()),
+            Kind::Share => counted(admin.describe_share_groups(groups).await, |group| group.members.len()),
+            Kind::Streams => counted(admin.describe_streams_groups(groups).await, |group| group.members.len()),
+        }
+    }
+}
+
+fn counted<T>(described: Results<String, T>, members: impl Fn(&T) -> usize) -> Results<String, usize> {
+    described.into_iter().map(|(group, described)| (group, described.map(|it| members(&it)))).collect()
+}
+
+/// Ends a call. In the compatible mode a failure becomes a line on standard output and the exit
+/// code is `exit`, as in Kafka's tools; otherwise the error is returned.
+pub(crate) fn conclude(session: &mut Session, kind: Kind, exit: Exit, result: anyhow::Result<Exit>) -> anyhow::Result<Exit> {
+    match result {
+        Err(error) if error.is::<NotDeleted>() => {
+            writeln!(session.out, "\nError: {error}")?;
+            Ok(exit)
+        }
+        Err(error) if session.compat() && !is_usage_for_kafka(kind, &error) && !is_broken_pipe(&error) => {
+            let words = in_kafkas_words(&error);
+            writeln!(session.out, "\nError: Executing {} group command failed due to {words}", kind.noun())?;
+            // This replaces Kafka's stack trace.
+            session.report(&error);
+            Ok(exit)
+        }
+        other => other,
+    }
+}
+
+/// Returns whether Kafka's tool prints its usage for this error. A value that is not a number, or
+/// is given twice, is found only while the tool does its work. Of Kafka's tools, only the one for
+/// streams groups prints its usage then.
+fn is_usage_for_kafka(kind: Kind, error: &anyhow::Error) -> bool {
+    let late = ["Cannot parse argument '", "Found multiple arguments for option "];
+    let found_late = |text: &str| kind != Kind::Streams && late.iter().any(|start| text.starts_with(start));
+    error.downcast_ref::<Usage>().is_some_and(|usage| !found_late(&usage.0))
+}
+
+/// Returns the message of the exception that Kafka's tool would have caught.
+fn in_kafkas_words(error: &anyhow::Error) -> String {
+    let connect = error.downcast_ref::<ConnectError>();
+    match connect.and_then(|connect| Some((connect.kafka_exception()?, connect.kafka_message()))) {
+        Some((exception, message)) => format!("{exception}: {message}"),
+        None => java_exception::message(error),
+    }
+}
+
+/// Returns the ids of the groups that `--group` and `--all-groups` select.
+pub(crate) async fn group_ids(session: &Session, options: &Options, admin: &Admin, kind: Kind) -> anyhow::Result<Vec<String>> {
+    session.with_progress("Listing groups", chosen_ids(options, admin, kind)).await
+}
+
+/// Does the same as [`group_ids`] without showing a spinner.
+pub(crate) async fn chosen_ids(options: &Options, admin: &Admin, kind: Kind) -> anyhow::Result<Vec<String>> {
+    if !options.has("all-groups") {
+        let mut ids: Vec<String> = options.values("group").into_iter().map(str::to_owned).collect();
+        ids.shared_sort();
+        ids.dedup();
+        return Ok(ids);
+    }
+    let listed = admin.list_groups(&kind.filter()).await.map_err(java_exception::thrown)?;
+    if let Some((_, error)) = listed.errors.into_iter().next() {
+        return Err(java_exception::thrown(error));
+    }
+    let mut ids: Vec<String> = listed.groups.into_iter().map(|group| group.group_id).collect();
+    ids.shared_sort();
+    Ok(ids)
+}
+
+/// Returns advice for a group whose offsets cannot be changed while it has members.
+pub fn stop_members(members: usize) -> String {
+    match members {
+        0 => "stop its members first".to_owned(),
+        1 => "stop its member first".to_owned(),
+        _ => format!("stop its {members} members first"),
+    }
+}
+
+/// Explains an error about a group. For a group that does not exist it suggests the most similar
+/// name, and for a group of another kind the tool for that kind.
+pub(crate) async fn explain(admin: &Admin, kind: Kind, id: &str, error: ClientError) -> anyhow::Error {
+    if error.is(ErrorCode::NonEmptyGroup) {
+        let members = kind.members(admin, &[id.to_owned()]).await.remove(id).and_then(Result::ok).unwrap_or(0);
+        return Failure::new(format!("group '{id}' is not empty")).caused_by(&error).advise(stop_members(members)).into();
+    }
+    if !error.is(ErrorCode::GroupIdNotFound) {
+        return Failure::new(format!("group '{id}': {error}")).caused_by(&error).into();
+    }
+    let listed = admin.list_groups(&ListGroupsFilter::default()).await.unwrap_or_default().groups;
+    if let Some(other) = listed.iter().find(|group| group.group_id == id) {
+        let (noun, tool) = match other.type_ {
+            Some(GroupType::Share) => ("share", "kafka-share-groups"),
+            Some(GroupType::Streams) => ("streams", "kafka-streams-groups"),
+            _ => ("consumer", "kafka-consumer-groups"),
+        };
+        if noun != kind.noun() {
+            return Failure::new(format!("group '{id}' is a {noun} group")).advise(format!("use {tool}")).into();
+        }
+    }
+    let failure = Failure::new(format!("group '{id}' does not exist")).caused_by(&error);
+    let filter = kind.filter();
+    let same_kind = listed.iter().filter(|group| {
+        let by_type = group.type_.is_none_or(|type_| filter.types.contains(&type_));
+        by_type && (filter.protocols.is_empty() || filter.protocols.contains(&group.protocol))
+    });
+    match suggest::closest(id, same_kind.map(|group| group.group_id.as_str())) {
+        Some(near) => failure.advise(format!("did you mean '{near}'?")).into(),
+        None => failure.into(),
+    }
+}
+
+/// Separates the results of describing groups. A group that cannot be described is reported and
+/// skipped; if it is the only one, the call fails with its error.
+pub(crate) async fn described<T>(
+    session: &mut Session,
+    admin: &Admin,
+    kind: Kind,
+    results: Results<String, T>,
+) -> anyhow::Result<(Vec<T>, Exit)> {
+    let is_single = results.len() == 1;
+    let (mut groups, mut exit) = (Vec::new(), Exit::SUCCESS);
+    for (id, result) in results {
+        match result {
+            Ok(group) => groups.push(group),
+            Err(error) if session.compat() => return Err(java_exception::awaited(error)),
+            Err(error) => {
+                let failure = explain(admin, kind, &id, error).await;
+                if is_single {
+                    return Err(failure);
+                }
+                exit = session.report(&failure);
+            }
+        }
+    }
+    Ok((groups, exit))
+}

@@ -1,0 +1,57 @@
+//! Reads the offsets of a group, so that another group can continue there.
+
+use std::collections::BTreeMap;
+
+use anyhow::Context;
+use ottla_cli::args::Options;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, OffsetAndMetadata, Results};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::partitions::named_partitions;
+use super::{Kind, explain};
+
+pub type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
+
+/// Returns all offsets of a group, which are none if it does not exist.
+pub async fn all_offsets(admin: &Admin, group: &str) -> anyhow::Result<Offsets> {
+    complete(group, admin.list_group_offsets(group, None, false).await)
+}
+
+/// Fails if one of a group's offsets could not be read, because a copy without it would look complete.
+pub fn complete(group: &str, listed: Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError>) -> anyhow::Result<Offsets> {
+    let unreadable = || format!("cannot read the offsets of group '{group}'");
+    let listed = match listed {
+        Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+        listed => listed.with_context(unreadable)?,
+    };
+    let mut offsets = Offsets::new();
+    for (partition, committed) in listed {
+        offsets.extend(committed.with_context(unreadable)?.map(|committed| (partition, committed)));
+    }
+    Ok(offsets)
+}
+
+/// Returns a group's offsets for these topics, or for all if none is named. Fails if it has none, or
+/// none for one of the topics.
+pub async fn offsets(session: &Session, options: &Options, admin: &Admin, group: &str, topics: &[&str]) -> anyhow::Result<Offsets> {
+    let mut offsets = all_offsets(admin, group).await?;
+    if offsets.is_empty() {
+        return Err(match admin.describe_consumer_groups(&[group.to_owned()]).await.remove(group) {
+            Some(Err(error)) => explain(admin, Kind::Consumer, group, error).await,
+            _ => Failure::new(format!("group '{group}' has no offsets")).into(),
+        });
+    }
+    if !topics.is_empty() {
+        let named = named_partitions(session, options, admin, topics).await?;
+        offsets.retain(|partition, _| named.contains(partition));
+        let has_topic = |topic: &str| offsets.keys().any(|partition| partition.topic == topic);
+        if let Some(lacking) = named.iter().find(|partition| !has_topic(&partition.topic)) {
+            return Err(Failure::new(format!("group '{group}' has no offsets for topic '{}'", lacking.topic)).into());
+        }
+    }
+    Ok(offsets)
+}

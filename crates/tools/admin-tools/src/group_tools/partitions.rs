@@ -1,0 +1,146 @@
+//! Finds the partitions that the arguments name, and checks that they exist.
+//!
+//! Source: `OffsetsUtils.checkAllTopicPartitionsValid`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::Failure;
+use ottla_cli::java_exception;
+use ottla_cli::session::Session;
+use ottla_client::admin::Admin;
+use ottla_client::{ApiError, ClientError};
+use ottla_wire::common::suggest;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use crate::topic_partitions::topic_partitions;
+
+/// Returns the partitions of these topics, and the errors of the topics that cannot be described. A
+/// topic may be given with its partitions, as in `topic:0,1,2`.
+pub(super) async fn look_up(
+    options: &Options,
+    admin: &Admin,
+    topics: &[&str],
+) -> anyhow::Result<(BTreeSet<TopicPartition>, Vec<(String, ClientError)>)> {
+    let mut partitions = BTreeSet::new();
+    let mut errors = Vec::new();
+    let mut whole_topics = Vec::new();
+    for topic in topics {
+        if topic.contains(':') {
+            partitions.extend(topic_partitions(options, topic)?);
+        } else {
+            whole_topics.push((*topic).to_owned());
+        }
+    }
+    for (topic, description) in admin.describe_topics(&whole_topics).await {
+        match description {
+            Ok(description) => {
+                partitions.extend(description.partitions.iter().map(|it| TopicPartition::new(topic.clone(), it.partition)));
+            }
+            Err(error) => errors.push((topic, error)),
+        }
+    }
+    Ok((partitions, errors))
+}
+
+/// Does the same as [`look_up`], but fails for the first topic that cannot be described.
+pub(crate) async fn named_partitions(
+    session: &Session,
+    options: &Options,
+    admin: &Admin,
+    topics: &[&str],
+) -> anyhow::Result<BTreeSet<TopicPartition>> {
+    let (partitions, errors) = look_up(options, admin, topics).await?;
+    match errors.into_iter().next() {
+        Some((topic, error)) => Err(no_such_topic(session, admin, &topic, error).await),
+        None => Ok(partitions),
+    }
+}
+
+/// Explains an error about a topic. For a topic that does not exist it suggests the most similar
+/// name.
+pub async fn no_such_topic(session: &Session, admin: &Admin, topic: &str, error: ClientError) -> anyhow::Error {
+    if !session.compat() && error.is(ErrorCode::InvalidTopicException) {
+        let failure = Failure::new(format!("{topic:?} cannot be the name of a topic"));
+        return failure.advise("names consist of letters, digits, '.', '_' and '-'").into();
+    }
+    if session.compat() || !error.is(ErrorCode::UnknownTopicOrPartition) {
+        return java_exception::unwrapped(error);
+    }
+    let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
+    let known = admin.list_topics().await.unwrap_or_default();
+    match suggest::closest(topic, known.iter().map(|listing| listing.name.as_str())) {
+        Some(near) => failure.advise(format!("did you mean '{near}'?")).into(),
+        None => failure.into(),
+    }
+}
+
+fn joined<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
+    partitions.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// Returns an error if one of the partitions does not exist. Topics that cannot be described pass,
+/// because a user may have the right to change a topic without the right to see it.
+pub(crate) async fn check_existence(session: &Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<()> {
+    let topics: BTreeSet<String> = partitions.iter().map(|partition| partition.topic.clone()).collect_set();
+    let described = admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await;
+    for partition in partitions {
+        match described.get(&partition.topic) {
+            Some(Ok(topic)) if !usize::try_from(partition.partition).is_ok_and(|number| number < topic.partitions.len()) => {
+                return Err(no_such_partition(partition, topic.partitions.len()).into());
+            }
+            Some(Err(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
+                return Err(no_such_topic(session, admin, &partition.topic, error.clone()).await);
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn no_such_partition(partition: &TopicPartition, count: usize) -> Failure {
+    let advice = if count == 1 { "it has only partition 0".to_owned() } else { format!("it has 0 to {}", count.saturating_sub(1)) };
+    Failure::new(format!("topic '{}' has no partition {}", partition.topic, partition.partition))
+        .with_code(ErrorCode::UnknownTopicOrPartition)
+        .advise(advice)
+}
+
+/// Returns an error unless every partition exists and has a leader.
+pub async fn check_partitions(session: &Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<()> {
+    let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect_set();
+    let topics: Vec<String> = topics.into_iter().map(str::to_owned).collect();
+    let mut existing = BTreeSet::new();
+    let mut leaderless = BTreeSet::new();
+    let mut counts = BTreeMap::new();
+    for (topic, description) in admin.describe_topics(&topics).await {
+        match description {
+            Ok(description) => {
+                counts.insert(topic.clone(), description.partitions.len());
+                for it in description.partitions {
+                    let partition = TopicPartition::new(topic.clone(), it.partition);
+                    if it.leader.is_none() {
+                        leaderless.insert(partition.clone());
+                    }
+                    existing.insert(partition);
+                }
+            }
+            Err(error) if session.compat() => return Err(java_exception::thrown(error)),
+            Err(error) => return Err(no_such_topic(session, admin, &topic, error).await),
+        }
+    }
+    let fail = |code, text: String| Err(java_exception::unwrapped(ApiError::new(code, Some(text)).into()));
+    let missing: Vec<&TopicPartition> = partitions.difference(&existing).collect();
+    if let (Some(first), false) = (missing.first(), session.compat()) {
+        return Err(no_such_partition(first, counts.get(&first.topic).copied().unwrap_or(0)).into());
+    }
+    if !missing.is_empty() {
+        return fail(ErrorCode::UnknownTopicOrPartition, format!("The partitions \"{}\" do not exist", joined(missing)));
+    }
+    let leaderless: Vec<&TopicPartition> = partitions.intersection(&leaderless).collect();
+    if !leaderless.is_empty() {
+        return fail(ErrorCode::LeaderNotAvailable, format!("The partitions \"{}\" have no leader", joined(leaderless)));
+    }
+    Ok(())
+}

@@ -1,0 +1,125 @@
+//! Formats new offsets: Kafka's padded columns, CSV, a table, JSON.
+//!
+//! Source: `OffsetsUtils.printOffsetsToReset`, `CsvUtils`.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use ottla_cli::output::{Cut, Table, TableCell, number, pad, text, widest};
+use ottla_wire::common::inert;
+use ottla_wire::common::topic_partition::TopicPartition;
+use serde::Serialize;
+
+/// The new offsets of one group, by partition.
+pub(crate) type NewOffsets = BTreeMap<TopicPartition, i64>;
+
+/// Formats a reset as Kafka's tool does.
+pub(crate) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
+    let group_width = widest(groups.keys().map(String::as_str), 15);
+    let topic_width = widest(groups.values().flat_map(|offsets| offsets.keys().map(|it| it.topic.as_str())), 15);
+    let line = |cells: [&str; 4]| {
+        let widths = [group_width, topic_width, 10, 0];
+        format!("\n{}", pad(&cells.into_iter().zip(widths).collect::<Vec<_>>()))
+    };
+    let mut lines = String::new();
+    if !groups.is_empty() {
+        lines.push_str(&line(["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"]));
+    }
+    for (group, offsets) in groups {
+        for (partition, offset) in offsets {
+            lines.push_str(&line([group, &partition.topic, &partition.partition.to_string(), &offset.to_string()]));
+        }
+    }
+    lines.push('\n');
+    lines
+}
+
+/// Formats a reset as lines of `TOPIC,PARTITION,OFFSET`. If there can be several groups, each line
+/// begins with the group. An empty line ends the text, as in Kafka.
+pub(crate) fn reset_csv(groups: &BTreeMap<String, NewOffsets>, single_group: bool, compat: bool) -> String {
+    let field = if compat { kafkas_field } else { field };
+    let mut lines = String::new();
+    for (group, offsets) in groups {
+        for (partition, offset) in offsets {
+            if !single_group {
+                let _ = write!(lines, "{},", field(group));
+            }
+            let _ = writeln!(lines, "{},{},{offset}", field(&partition.topic), partition.partition);
+        }
+    }
+    lines.push('\n');
+    lines
+}
+
+/// Returns a name as a field that a spreadsheet takes for text, and that `--from-file` reads back.
+fn field(name: &str) -> String {
+    let text = inert::cell(name);
+    // Some spreadsheets split at semicolons, and `sep=` at the start of a file sets the separator.
+    if text.contains([',', ';', '"', ' ', '=']) { quoted(&text) } else { text.into_owned() }
+}
+
+/// Returns a name as Jackson writes it, which quotes long names without looking at them.
+fn kafkas_field(name: &str) -> String {
+    if name.encode_utf16().count() > 24 || name.contains(|character| character <= ',' || character == '\\') {
+        quoted(name)
+    } else {
+        name.to_owned()
+    }
+}
+
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('"', "\"\""))
+}
+
+/// One partition of a reset, as an object in JSON.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ResetRow<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) topic: &'a str,
+    pub(crate) partition: i32,
+    pub(crate) new_offset: i64,
+}
+
+pub(crate) fn reset_rows(groups: &BTreeMap<String, NewOffsets>) -> Vec<ResetRow<'_>> {
+    groups
+        .iter()
+        .flat_map(|(group, offsets)| {
+            offsets.iter().map(move |(partition, &new_offset)| ResetRow {
+                group,
+                topic: &partition.topic,
+                partition: partition.partition,
+                new_offset,
+            })
+        })
+        .collect()
+}
+
+pub(crate) fn reset_table(groups: &BTreeMap<String, NewOffsets>) -> Table {
+    let mut table =
+        Table::new([text("GROUP").cut(Cut::Middle), text("TOPIC").cut(Cut::Middle), number("PARTITION").or("PART"), number("NEW-OFFSET")]);
+    for row in reset_rows(groups) {
+        table.row([TableCell::from(row.group), row.topic.into(), row.partition.into(), row.new_offset.into()]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resets_are_kafkas_columns_or_csv() {
+        let offsets: NewOffsets = [(TopicPartition::new("t", 1), 5), (TopicPartition::new("t", 0), 3)].into();
+        let groups: BTreeMap<String, NewOffsets> = [("g".to_owned(), offsets)].into();
+        assert_eq!(
+            reset_plain(&groups),
+            "\nGROUP           TOPIC           PARTITION  NEW-OFFSET\n\
+             g               t               0          3\n\
+             g               t               1          5\n"
+        );
+        assert_eq!(reset_plain(&BTreeMap::new()), "\n");
+        assert_eq!(reset_csv(&groups, true, false), "t,0,3\nt,1,5\n\n");
+        assert_eq!(reset_csv(&groups, false, false), "g,t,0,3\ng,t,1,5\n\n");
+    }
+}

@@ -1,0 +1,321 @@
+//! Calculates the new offsets of a group.
+//!
+//! Source: `OffsetsUtils`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::{java_exception, time};
+use ottla_client::ApiError;
+use ottla_client::admin::{Admin, IsolationLevel, ListGroupsFilter, ListedOffset, OffsetAndMetadata, OffsetSpec};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::suggest;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::partitions::check_partitions;
+use super::plan_file::{self, Plan};
+use super::resets::NewOffsets;
+
+/// The committed offsets of a group.
+pub type Committed = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
+
+/// Returns a group's committed offsets. Partitions whose offset cannot be read are left out.
+pub async fn committed(admin: &Admin, group: &str) -> anyhow::Result<Committed> {
+    let results = admin.list_group_offsets(group, None, false).await.map_err(java_exception::thrown)?;
+    Ok(results.into_iter().filter_map(|(partition, result)| Some((partition, result.ok()?))).collect_map())
+}
+
+/// The place to which offsets are reset.
+#[derive(Clone, Debug)]
+pub enum Target {
+    Earliest,
+    Latest,
+    Current,
+    Offset(i64),
+    ShiftBy(i64),
+    /// The first record at or after this time, in milliseconds since 1970.
+    Since(i64),
+    /// The offsets in a file.
+    Plan(Plan),
+}
+
+impl Target {
+    /// Returns the target that the flags choose, or `None` if they choose none.
+    pub(crate) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Option<Target>> {
+        let now_ms = SystemClock::new().now_ms();
+        if let Some(offset) = options.parsed("to-offset")? {
+            return Ok(Some(Target::Offset(offset)));
+        }
+        if options.has("to-earliest") {
+            return Ok(Some(Target::Earliest));
+        }
+        if options.has("to-latest") {
+            return Ok(Some(Target::Latest));
+        }
+        if let Some(offsets) = options.parsed("shift-by")? {
+            return Ok(Some(Target::ShiftBy(offsets)));
+        }
+        if let Some(text) = options.value("to-datetime")? {
+            return Ok(Some(Target::since(session, text)?));
+        }
+        if let Some(text) = options.value("by-duration")? {
+            let moment = match session.compat() {
+                true => time::kafka_duration_ms(text).map(|length| now_ms.saturating_sub(length)),
+                false => time::ago(text, now_ms),
+            };
+            return Ok(Some(Target::Since(moment.map_err(Failure::new)?)));
+        }
+        if let Some(path) = options.value("from-file")? {
+            return Ok(Some(Target::of_file(path, &options.values("group"), session.compat())?));
+        }
+        Ok(options.has("to-current").then_some(Target::Current))
+    }
+
+    /// Reads the offsets from a CSV file. `kafkas_way` applies the rules of
+    /// `kafka-consumer-groups`, which reads missing numbers as 0.
+    pub(crate) fn of_file(path: &str, groups: &[&str], kafkas_way: bool) -> Result<Target, Failure> {
+        plan_file::read(path, groups, kafkas_way).map(Target::Plan)
+    }
+
+    /// Parses a time, and prints how the tool has understood it.
+    pub(crate) fn since(session: &mut Session, text: &str) -> anyhow::Result<Target> {
+        if session.compat() {
+            return Ok(Target::Since(time::kafka_datetime(text).map_err(Failure::new)?));
+        }
+        let moment = time::past(text, SystemClock::new().now_ms(), "--to-latest").map_err(Failure::new)?;
+        if !session.quiet() {
+            session.warn(format_args!("resetting to {}", time::utc_and_local_text(moment)));
+        }
+        Ok(Target::Since(moment))
+    }
+
+    /// Compares the groups of a file with those to reset, and says how many rows belong to others.
+    /// Rows that seem to be meant for one of `groups` refuse the file, unless their own group is
+    /// among the `existing` ones.
+    pub(crate) fn check_groups(&self, session: &mut Session, groups: &[String], existing: &[String]) -> Result<(), Failure> {
+        let (Target::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
+        let (own, others): (Vec<_>, Vec<_>) = plan.iter().partition(|(group, _)| groups.contains(group));
+        // Groups such as `worker-1` and `worker-2` often divide the partitions of a topic.
+        let unnumbered = |name: &str| name.replace(|character: char| character.is_ascii_digit(), "");
+        for (other, rows) in others.iter().filter(|(other, _)| !existing.contains(other)) {
+            let is_meant = |(group, offsets): &&(&String, &NewOffsets)| {
+                let shares_topic = || rows.keys().any(|row| offsets.keys().any(|partition| partition.topic == row.topic));
+                let is_near =
+                    || suggest::closest(other, [group.as_str()]).is_some() && unnumbered(other) != unnumbered(group) && shares_topic();
+                // Two real groups that read one topic have rows for the same partitions.
+                !rows.keys().any(|row| offsets.contains_key(row)) && (other.to_lowercase() == group.to_lowercase() || is_near())
+            };
+            if let Some((group, _)) = own.iter().find(is_meant) {
+                let failure = Failure::new(format!("the file has rows for group '{other}' that group '{group}' lacks"));
+                return Err(failure.advise(format!("did you mean '{group}'? Correct these rows, or remove them")));
+            }
+        }
+        if let Some((first, _)) = others.first().filter(|_| !own.is_empty()) {
+            let count: usize = others.iter().map(|(_, rows)| rows.len()).sum();
+            let rows = if count == 1 { "1 row of the file is".to_owned() } else { format!("{count} rows of the file are") };
+            session.warn(format_args!("{rows} for other groups, such as '{first}', and not used"));
+        }
+        Ok(())
+    }
+
+    /// Returns the groups to reset. With a file, `--all-groups` means all groups that it has rows
+    /// for.
+    pub(crate) async fn groups(
+        &self,
+        session: &mut Session,
+        options: &Options,
+        admin: &Admin,
+        mut groups: Vec<String>,
+    ) -> Result<Vec<String>, Failure> {
+        if self.check_groups(session, &groups, &[]).is_err() {
+            let listed = admin.list_groups(&ListGroupsFilter::default()).await.unwrap_or_default();
+            let existing: Vec<String> = listed.groups.into_iter().map(|group| group.group_id).collect();
+            self.check_groups(session, &groups, &existing)?;
+        }
+        if let Target::Plan(plan) = self
+            && options.has("all-groups")
+            && !session.compat()
+            && groups.iter().any(|group| plan.contains_key(group))
+        {
+            groups.retain(|group| plan.contains_key(group));
+        }
+        Ok(groups)
+    }
+
+    /// Returns an error if a file would move a partition that the flags do not name. Kafka's tools
+    /// ignore the flags then.
+    pub(crate) fn check_within(&self, session: &Session, group: &str, named: &BTreeSet<TopicPartition>) -> Result<(), Failure> {
+        let (Target::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
+        match plan.get(group).and_then(|offsets| offsets.keys().find(|partition| !named.contains(partition))) {
+            Some(other) => Err(Failure::new(format!("the file has an offset for {other}, which the command line does not name"))
+                .advise("a file is applied as a whole: remove that row, or name no topic")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether the new offsets depend on the committed ones.
+    pub(crate) fn needs_committed(&self) -> bool {
+        matches!(self, Target::Current | Target::ShiftBy(_))
+    }
+}
+
+/// Returns an error if the offsets come from a file and one of its groups has failed, because a
+/// file is applied whole or not at all. `prepared` is the number of the other groups.
+pub(crate) fn check_whole(options: &Options, exit: Exit, prepared: usize) -> Result<(), Failure> {
+    if options.has("from-file") && exit != Exit::SUCCESS && prepared > 0 {
+        return Err(Failure::new("no offsets were changed").advise("to reset only some groups of the file, name them with --group"));
+    }
+    Ok(())
+}
+
+/// Calculates the new offsets of a group's partitions. `committed` is used only if the target
+/// [needs it](Target::needs_committed).
+pub async fn new_offsets(
+    session: &mut Session,
+    admin: &Admin,
+    group: &str,
+    partitions: &BTreeSet<TopicPartition>,
+    target: &Target,
+    committed: &Committed,
+) -> anyhow::Result<NewOffsets> {
+    let wanted: NewOffsets = match target {
+        Target::Earliest => return listed(admin, partitions, OffsetSpec::Earliest).await,
+        Target::Latest => return listed(admin, partitions, OffsetSpec::Latest).await,
+        Target::Since(moment) => return since(session, admin, partitions, *moment).await,
+        Target::Current => return current(admin, committed, partitions).await,
+        Target::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect_map(),
+        Target::ShiftBy(by) => {
+            let mut shifted = NewOffsets::new();
+            for partition in partitions {
+                let Some(Some(offset)) = committed.get(partition) else {
+                    let text = format!("Cannot shift offset for partition {partition} since there is no current committed offset");
+                    return Err(match session.compat() {
+                        true => Usage(text).into(),
+                        false => Failure::new(text).advise("set one with --to-earliest, --to-latest or --to-offset").into(),
+                    });
+                };
+                shifted.insert(partition.clone(), offset.offset.saturating_add(*by));
+            }
+            shifted
+        }
+        Target::Plan(plan) => match plan.get(group) {
+            Some(offsets) => {
+                if !session.compat() {
+                    check_partitions(session, admin, &offsets.keys().cloned().collect()).await?;
+                }
+                offsets.clone()
+            }
+            None if session.compat() => {
+                writeln!(session.out, "\nError: No reset plan for group {group} found")?;
+                return Ok(NewOffsets::new());
+            }
+            None => {
+                let failure = Failure::new(format!("the file has no offsets for group '{group}'"));
+                let others: Vec<String> = plan.keys().take(5).map(|group| format!("'{group}'")).collect();
+                return Err(match others[..] {
+                    [] => failure.advise("it is empty"),
+                    _ => failure.advise(format!("it has some for {}", others.join(", "))),
+                }
+                .into());
+            }
+        },
+    };
+    within_range(session, admin, wanted).await
+}
+
+async fn list_offsets(
+    admin: &Admin,
+    partitions: impl IntoIterator<Item = &TopicPartition>,
+    spec: OffsetSpec,
+) -> anyhow::Result<BTreeMap<TopicPartition, ListedOffset>> {
+    let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.into_iter().map(|partition| (partition.clone(), spec)).collect_map();
+    let mut offsets = BTreeMap::new();
+    for (partition, listed) in admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await {
+        match listed {
+            Ok(listed) => {
+                offsets.insert(partition, listed);
+            }
+            Err(error) if error.is(ErrorCode::InvalidTopicException) => {
+                let topic = &partition.topic;
+                let text = format!("Failed to fetch metadata for partition {partition} due to invalid topic `{topic}`");
+                return Err(java_exception::thrown(ApiError::new(ErrorCode::InvalidTopicException, Some(text)).into()));
+            }
+            Err(error) => return Err(java_exception::thrown(error).context(format!("cannot find the offset of {partition}"))),
+        }
+    }
+    Ok(offsets)
+}
+
+async fn listed(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<NewOffsets> {
+    let offsets = list_offsets(admin, partitions, spec).await?;
+    Ok(offsets.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect_map())
+}
+
+/// Returns the offset of the first record at or after a time, or the end of the partition if there
+/// is no such record.
+async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>, moment: i64) -> anyhow::Result<NewOffsets> {
+    let found = list_offsets(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
+    let (found, empty): (BTreeMap<_, _>, BTreeMap<_, _>) = found.into_iter().partition(|(_, listed)| listed.offset >= 0);
+    for partition in empty.keys() {
+        let text =
+            format!("Partition {} from topic {} is empty. Falling back to latest known offset.", partition.partition, partition.topic);
+        if session.compat() {
+            writeln!(session.out, "\nWarn: {text}")?;
+        } else {
+            session.warn(format_args!("{partition} has no record since then; resetting it to its end"));
+        }
+    }
+    let mut offsets: NewOffsets = found.into_iter().map(|(partition, listed)| (partition, listed.offset)).collect_map();
+    if !empty.is_empty() {
+        offsets.extend(listed(admin, &empty.into_keys().collect(), OffsetSpec::Latest).await?);
+    }
+    Ok(offsets)
+}
+
+/// Returns the committed offsets, or the end of a partition that has none.
+async fn current(admin: &Admin, committed: &Committed, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<NewOffsets> {
+    let mut offsets = NewOffsets::new();
+    let mut uncommitted = BTreeSet::new();
+    for partition in partitions {
+        match committed.get(partition) {
+            Some(Some(offset)) => {
+                offsets.insert(partition.clone(), offset.offset);
+            }
+            _ => {
+                uncommitted.insert(partition.clone());
+            }
+        }
+    }
+    if !uncommitted.is_empty() {
+        offsets.extend(listed(admin, &uncommitted, OffsetSpec::Latest).await?);
+    }
+    Ok(offsets)
+}
+
+/// Replaces offsets outside the log by the nearer end of the log.
+async fn within_range(session: &mut Session, admin: &Admin, wanted: NewOffsets) -> anyhow::Result<NewOffsets> {
+    if wanted.is_empty() {
+        return Ok(wanted);
+    }
+    let starts = list_offsets(admin, wanted.keys(), OffsetSpec::Earliest).await?;
+    let ends = list_offsets(admin, wanted.keys(), OffsetSpec::Latest).await?;
+    let mut offsets = NewOffsets::new();
+    for (partition, offset) in wanted {
+        let start = starts.get(&partition).map_or(0, |listed| listed.offset);
+        let end = ends.get(&partition).map_or(i64::MAX, |listed| listed.offset);
+        let adjusted = offset.min(end).max(start.min(end));
+        if adjusted != offset {
+            let (direction, bound) = if offset > end { ("higher", "latest") } else { ("lower", "earliest") };
+            session.warn(format_args!(
+                "New offset ({offset}) is {direction} than {bound} offset for topic partition {partition}. Value will be set to {adjusted}"
+            ));
+        }
+        offsets.insert(partition, adjusted);
+    }
+    Ok(offsets)
+}

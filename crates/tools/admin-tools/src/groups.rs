@@ -1,0 +1,234 @@
+//! `kafka-groups` lists groups of every type.
+//!
+//! Differs from Kafka's tool: the groups are sorted, and unless `KAFKA_CLI_COMPAT` is set, errors
+//! go to standard error. Source: `org.apache.kafka.tools.GroupsCommand`.
+
+use std::io::Write;
+
+use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, flag, value};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
+use ottla_cli::output::{Cut, Format, Table, TableCell, pad, print_json, text, widest};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupListing, GroupState, GroupType, ListGroupsFilter};
+use serde::Serialize;
+
+use super::group_tools::TIMEOUT_MS;
+use super::group_tools::list::state_tone;
+
+pub const TOOL: Tool = Tool { name: "kafka-groups", parser: Parser::JoptWithRequired, command, run };
+
+fn command() -> Command {
+    let command = args::command("kafka-groups", "List groups of every type")
+        .args(connection_args())
+        .next_help_heading("Actions")
+        .args([flag("list", "List groups")])
+        .next_help_heading("Which groups")
+        .args([
+            value("group-type", "TYPE", "Filter by type: classic, consumer, share or streams"),
+            value("protocol", "PROTOCOL", "Filter by protocol, such as consumer or connect"),
+            flag("consumer", "List only consumer groups. Includes classic groups whose protocol is consumer or empty"),
+            flag("share", "List only share groups"),
+            flag("streams", "List only streams groups"),
+        ])
+        .after_help(
+            "Examples:\n  \
+             kafka-groups --bootstrap-server localhost:9092 --list\n  \
+             kafka-groups --bootstrap-server localhost:9092 --list --share --output json",
+        );
+    args::with_general_args(command)
+}
+
+/// The flags that filter groups.
+const FILTERS: [&str; 5] = ["consumer", "group-type", "protocol", "share", "streams"];
+
+/// The groups to list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Filter {
+    type_: Option<GroupType>,
+    protocol: Option<String>,
+    /// Whether `--consumer` was given, which selects groups of more than one type.
+    of_consumers: bool,
+}
+
+impl Filter {
+    fn read(session: &Session, options: &Options) -> Result<Filter, Usage> {
+        if !connect::has_servers(session, options) {
+            let also =
+                if session.compat() { "" } else { " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)" };
+            return Err(Usage(format!("Missing required option(s) [bootstrap-server]{also}")));
+        }
+        if !options.has("list") {
+            return Err(Usage::new("Command must include exactly one action: --list."));
+        }
+        let type_ = match options.value("group-type")? {
+            Some(text) => match GroupType::parse(text) {
+                GroupType::Unknown => {
+                    let ours = format!("--group-type takes classic, consumer, share or streams, not '{text}'");
+                    return Err(options.mistake("--group-type must be a valid group type.", ours));
+                }
+                type_ => Some(type_),
+            },
+            None => None,
+        };
+        for only in ["consumer", "share", "streams"] {
+            let others: Vec<&str> = FILTERS.into_iter().filter(|other| *other != only).collect();
+            options.conflict(only, &others)?;
+        }
+        let flagged = [("share", GroupType::Share), ("streams", GroupType::Streams)];
+        Ok(Filter {
+            type_: type_.or(flagged.into_iter().find(|(name, _)| options.has(name)).map(|(_, type_)| type_)),
+            protocol: options.value("protocol")?.map(str::to_owned),
+            of_consumers: options.has("consumer"),
+        })
+    }
+
+    fn passes(&self, group: &GroupListing) -> bool {
+        if self.of_consumers {
+            return matches!(group.protocol.as_str(), "consumer" | "") || group.type_ == Some(GroupType::Consumer);
+        }
+        self.type_.is_none_or(|type_| group.type_ == Some(type_))
+            && self.protocol.as_ref().is_none_or(|protocol| *protocol == group.protocol)
+    }
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct Row {
+    group: String,
+    /// Empty if the broker is too old to return the type.
+    #[serde(rename = "type")]
+    group_type: String,
+    protocol: String,
+    state: Option<String>,
+}
+
+impl From<GroupListing> for Row {
+    fn from(group: GroupListing) -> Row {
+        Row {
+            group: group.group_id,
+            group_type: group.type_.map_or(String::new(), |type_| type_.to_string()),
+            protocol: group.protocol,
+            state: group.state.filter(|state| *state != GroupState::Unknown).map(|state| state.to_string()),
+        }
+    }
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let filter = Filter::read(session, options)?;
+    match list(session, options, &filter) {
+        // Kafka's tool reads the file before it catches exceptions.
+        Err(error) if session.compat() && !is_broken_pipe(&error) && !matches!(error.downcast_ref(), Some(ConnectError::File { .. })) => {
+            writeln!(session.out, "Error while executing groups command : {}", in_kafkas_words(&error))?;
+            Ok(session.report(&error))
+        }
+        other => other,
+    }
+}
+
+/// Returns the message of the exception that Kafka's tool would have caught.
+fn in_kafkas_words(error: &anyhow::Error) -> String {
+    if connect::is_unresolvable(error) {
+        return connect::NO_ADMIN_CLIENT.to_owned();
+    }
+    match (error.downcast_ref::<ClientError>(), error.downcast_ref::<ConnectError>()) {
+        (Some(ClientError::Api(error)), _) => error.message().to_owned(),
+        // Kafka's tool stops waiting, with an exception that has no message.
+        (Some(ClientError::TimedOut { .. } | ClientError::Connect(_)), _) => "null".to_owned(),
+        (_, Some(connect)) => connect.kafka_message(),
+        _ => one_line(error),
+    }
+}
+
+fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Result<Exit> {
+    let config = connect::admin_config(session, options, Some(TIMEOUT_MS))?;
+    let runtime = runtime()?;
+    let listed = runtime.block_on(async {
+        let admin = connect::reach::<Admin>(session, &config).await?;
+        // Brokers before Kafka 3.8 do not know types, so the filter is applied here.
+        session.with_progress("Listing groups", admin.list_groups(&ListGroupsFilter::default())).await
+    });
+    // This does not wait for names that are still being resolved, so that Ctrl-C ends the tool
+    // immediately.
+    runtime.shutdown_background();
+    let listed = listed?;
+    let mut exit = Exit::SUCCESS;
+    for (broker, error) in listed.errors {
+        if session.compat() {
+            return Err(error.into());
+        }
+        exit = session.report(&Failure::new(format!("cannot query broker {broker}: {error}")).caused_by(&error).into());
+    }
+    let rows: Vec<Row> = listed.groups.into_iter().filter(|group| filter.passes(group)).map(Row::from).collect();
+    match session.format() {
+        Format::Json => print_json(session, &rows)?,
+        Format::Table => table(&rows).print(session)?,
+        Format::Plain => session.out.write_all(plain(&rows).as_bytes())?,
+    }
+    Ok(exit)
+}
+
+/// Formats the list as Kafka's tool does. All columns are as wide as the widest cell of any column,
+/// and a row has one more blank than the heading.
+fn plain(rows: &[Row]) -> String {
+    let width = widest(rows.iter().flat_map(|row| [row.group.as_str(), &row.group_type, &row.protocol]), 20);
+    let mut lines = pad(&["GROUP", "TYPE", "PROTOCOL"].map(|heading| (heading, width))) + "\n";
+    for row in rows {
+        lines += &pad(&[(&row.group, width), (&row.group_type, width), (&row.protocol, width)]);
+        lines += " \n";
+    }
+    lines
+}
+
+fn table(rows: &[Row]) -> Table {
+    let mut table = Table::new([text("GROUP").cut(Cut::Middle), text("TYPE"), text("PROTOCOL").optional(), text("STATE").optional()]);
+    for row in rows {
+        let state = row.state.as_deref().unwrap_or_default();
+        table.row([
+            TableCell::from(&row.group),
+            row.group_type.as_str().into(),
+            row.protocol.as_str().into(),
+            TableCell::toned(state, state_tone(state)),
+        ]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(type_: Option<GroupType>, protocol: &str) -> GroupListing {
+        GroupListing { group_id: "g".to_owned(), type_, protocol: protocol.to_owned(), state: None }
+    }
+
+    #[test]
+    fn groups_of_consumers_are_of_two_types() {
+        let filter = Filter { of_consumers: true, ..Filter::default() };
+        assert!(filter.passes(&group(Some(GroupType::Consumer), "consumer")));
+        assert!(filter.passes(&group(Some(GroupType::Classic), "")));
+        assert!(filter.passes(&group(None, "consumer")));
+        assert!(!filter.passes(&group(Some(GroupType::Classic), "connect")));
+        assert!(!filter.passes(&group(Some(GroupType::Share), "share")));
+    }
+
+    #[test]
+    fn a_type_and_a_protocol_must_both_fit() {
+        let filter = Filter { type_: Some(GroupType::Classic), protocol: Some("connect".to_owned()), of_consumers: false };
+        assert!(filter.passes(&group(Some(GroupType::Classic), "connect")));
+        assert!(!filter.passes(&group(Some(GroupType::Classic), "consumer")));
+        assert!(!filter.passes(&group(None, "connect")));
+    }
+
+    #[test]
+    fn columns_are_kafkas() {
+        let rows = [Row::from(group(Some(GroupType::Share), "share"))];
+        assert_eq!(
+            plain(&rows),
+            "GROUP                TYPE                 PROTOCOL            \n\
+             g                    Share                share                \n"
+        );
+    }
+}

@@ -1,0 +1,65 @@
+//! Shows in `ps` the class that a server or a long-running tool has in Java.
+//!
+//! Process monitors search the command line for the class. The stop scripts of Kafka and Confluent
+//! also want the word `java` there, and take the last word for the server's file. So the command line
+//! ends with `--java-class CLASS [FILE]`, which `ottla` drops before it reads its arguments.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+use crate::run_class::CLASSES;
+
+const FLAG: &str = "--java-class";
+
+const OF_CONFLUENT: [(&str, &str); 3] = [
+    ("ksql", "io.confluent.ksql.Ksql"),
+    ("ksql-server-start", "io.confluent.ksql.rest.server.KsqlServerMain"),
+    ("schema-registry-start", "io.confluent.kafka.schemaregistry.rest.SchemaRegistryMain"),
+];
+
+/// The ends of the names of the tools that run until they are stopped. The others end too soon to
+/// be worth a second start.
+const LONG_RUNNING: [&str; 6] = ["-consumer", "-producer", "-perf-test", "-e2e-latency", "-replica-verification", "-message-copier"];
+
+fn classes() -> impl Iterator<Item = (&'static str, &'static str)> {
+    CLASSES.iter().map(|(tool, class, _)| (*tool, *class)).chain(OF_CONFLUENT)
+}
+
+/// Returns the words with which the command line of a tool ends.
+pub(crate) fn words<'a>(tool: &str, file: Option<&'a str>) -> Vec<&'a str> {
+    // Confluent's console tools run Kafka's classes.
+    let tool = tool.split_once("-console-").map_or_else(|| tool.to_owned(), |(_, kind)| format!("kafka-console-{kind}"));
+    classes().find(|(name, _)| *name == tool).map_or_else(Vec::new, |(_, class)| [FLAG, class].into_iter().chain(file).collect())
+}
+
+/// Removes [`words`] from the end of the arguments. Returns whether they were there.
+pub fn strip(args: &mut Vec<OsString>) -> bool {
+    let found = args.windows(2).rposition(|pair| pair[0] == FLAG && classes().any(|(_, class)| pair[1] == class));
+    let Some(at) = found.filter(|at| args.len() - at <= 3) else { return false };
+    args.truncate(at);
+    true
+}
+
+/// Starts this process again with its class if the tool runs for long, because safe code cannot
+/// change a command line. If that fails, the tool runs without the class.
+pub fn show(tool: &str, called: &OsStr, args: &[OsString]) {
+    let words = words(tool, None);
+    if LONG_RUNNING.iter().any(|end| tool.ends_with(end))
+        && !words.is_empty()
+        && let Some(program) = program(called)
+    {
+        let _ = Command::new(program).arg0(called).args(args).args(words).exec();
+    }
+}
+
+/// Returns the link through which this program was started, or else its file. The process is named
+/// after it.
+fn program(called: &OsStr) -> Option<PathBuf> {
+    let file = ottla_wire::internal::process::program().ok()?;
+    let folders = if called.as_encoded_bytes().contains(&b'/') { ".".into() } else { std::env::var_os("PATH").unwrap_or_default() };
+    let mut links = std::env::split_paths(&folders).map(|folder| folder.join(called));
+    let link = links.find(|link| link.canonicalize().is_ok_and(|target| target == file));
+    Some(link.unwrap_or(file))
+}

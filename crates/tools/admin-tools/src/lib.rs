@@ -1,0 +1,46 @@
+//! Kafka's administrative tools, such as `kafka-topics` and `kafka-consumer-groups`, and the code that
+//! they share. Each tool's module has a `TOOL`, which `ottla-tools` lists and runs. The invariants of
+//! that crate hold here too.
+
+pub mod acls;
+pub mod broker_api_versions;
+pub mod client_compatibility;
+pub mod client_metrics;
+pub mod cluster;
+pub mod config_values;
+pub mod configs;
+pub mod consumer_groups;
+pub mod counts;
+pub mod delegation_tokens;
+pub mod delete_records;
+mod feature_levels;
+pub mod features;
+pub mod get_offsets;
+pub mod group_status;
+pub mod group_tools;
+pub mod groups;
+pub mod java_class;
+mod json_file;
+pub mod keeper;
+pub mod leader_election;
+pub mod log_dirs;
+pub mod losses;
+pub mod metadata_quorum;
+pub mod metadata_shell;
+pub mod moves;
+pub mod rate_meter;
+pub mod reassign_partitions;
+pub mod replica_verification;
+pub mod run_class;
+pub mod screen;
+pub mod server;
+pub mod share_groups;
+pub mod storage;
+pub mod streams_application_reset;
+pub mod streams_groups;
+pub mod tiered;
+mod topic_partitions;
+pub mod topics;
+pub mod transactions;
+pub mod units;
+pub mod verifiable;

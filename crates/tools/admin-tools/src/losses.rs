@@ -1,0 +1,121 @@
+//! The changes after which the brokers delete records, or a service loses its state. The console
+//! asks for a name before them, and the short commands ask on a terminal.
+//!
+//! Invariant: a script and Kafka's forms get no question from here, and send no further request.
+
+use ottla_cli::args::Options;
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use crate::keeper::Keeper;
+
+/// Returns whether a new value lets the brokers delete records that they keep now. `old` is `None`
+/// if it is not known, and `new` if the value is removed.
+fn deletes_more(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
+    let limit = |value: Option<&str>| value?.trim().parse::<i64>().ok().map(|limit| if limit < 0 { i64::MAX } else { limit });
+    let is_on = |value: Option<&str>| value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    let has = |list: Option<&str>, item: &str| list.is_some_and(|list| list.split(',').any(|it| it.trim() == item));
+    match name.trim_start_matches("log.").trim_start_matches("cleaner.") {
+        // The default that a removed value uncovers may be lower, and the configs of all brokers
+        // lack the value that a broker has from its file.
+        "retention.ms" | "retention.bytes" | "delete.retention.ms" | "min.compaction.lag.ms" | "max.compaction.lag.ms" => {
+            limit(new) < limit(old).or(Some(i64::MAX))
+        }
+        "cleanup.policy" => ["compact", "delete"].iter().any(|policy| (new.is_none() || has(new, policy)) && !has(old, policy)),
+        "remote.log.delete.on.disable" => is_on(new),
+        "remote.storage.enable" => is_on(old) && !is_on(new),
+        "unclean.leader.election.enable" => is_on(new) || (new.is_none() && !is_on(old)),
+        _ => false,
+    }
+}
+
+/// Returns the warning about a config's new value as a clause, if it may cost records. `old` is
+/// `None` if it is not known, and `new` if the value is removed.
+pub fn config_loss(name: &str, old: Option<&str>, new: Option<&str>) -> Option<String> {
+    // Nobody means less than a second, so the unit was probably forgotten.
+    let count = new.and_then(|new| new.trim().parse::<u16>().ok()).filter(|count| name.ends_with(".ms") && (1..1000).contains(count));
+    let unit = count.map(|count| format!("; {count} is in milliseconds, and {count}d would be in days")).unwrap_or_default();
+    deletes_more(name, old, new).then(|| format!("with the new {name} the brokers may delete records that they keep now{unit}"))
+}
+
+/// Returns whether this is a short command whose user can answer a question.
+pub(crate) fn asks(session: &Session, options: &Options) -> bool {
+    options.is_short() && session.terminals.stdin && session.terminals.stderr && !options.has("yes") && !options.has("dry-run")
+}
+
+/// Warns of each topic that a service keeps, and returns whether there is one.
+pub(crate) async fn warn_of_keepers(session: &mut Session, admin: &Admin, topics: &[String]) -> anyhow::Result<bool> {
+    let mut has_warned = false;
+    for topic in topics {
+        if let Some(keeper) = Keeper::of(admin, topic).await? {
+            session.warn(keeper.warning(topic));
+            has_warned = true;
+        }
+    }
+    Ok(has_warned)
+}
+
+/// Says what a change of topics or brokers may cost, and asks if it may cost anything. Returns
+/// whether to go on.
+pub(crate) async fn confirm(
+    session: &mut Session,
+    admin: &Admin,
+    resources: &[ConfigResource],
+    changes: &[AlterConfigOp],
+) -> anyhow::Result<bool> {
+    let mut doubtful = Vec::new();
+    for (resource, entries) in admin.describe_configs(resources, None, false, false).await {
+        let (what, mut has_warned) = match (resource.type_, resource.name.as_str()) {
+            // The change itself reports that the topic does not exist.
+            _ if entries.as_ref().is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition)) => continue,
+            (ConfigResourceType::Topic, name) => {
+                (format!("topic '{name}'"), warn_of_keepers(session, admin, std::slice::from_ref(&resource.name)).await?)
+            }
+            (ConfigResourceType::Broker, "") => ("all brokers".to_owned(), false),
+            (ConfigResourceType::Broker, id) => (format!("broker {id}"), false),
+            _ => continue,
+        };
+        // Taking an item from a list, such as a policy, deletes nothing.
+        for change in changes.iter().filter(|change| change.type_ != AlterConfigOpType::Subtract) {
+            let old = entries.iter().flatten().find(|entry| entry.name == change.name).and_then(|entry| entry.value.as_deref());
+            if let Some(loss) = config_loss(&change.name, old, change.value.as_deref()) {
+                let now = old.map(|old| format!(" has {}={old}", change.name)).unwrap_or_default();
+                session.warn(format_args!("{what}{now}: {loss}"));
+                has_warned = true;
+            }
+        }
+        doubtful.extend(has_warned.then_some(what));
+    }
+    if doubtful.is_empty() { Ok(true) } else { session.confirm(&format!("Change {}?", ottla_cli::args::listed(doubtful, "and")), false) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::deletes_more;
+
+    #[test]
+    fn lower_limits_further_policies_switches_and_unknown_values_delete_more() {
+        for (name, old, new, deletes) in [
+            ("retention.ms", Some("-1"), Some("7"), true),
+            ("retention.ms", Some("7"), Some("-1"), false),
+            ("retention.bytes", Some("7"), None, true),
+            ("log.retention.ms", None, Some("-1"), false),
+            ("max.compaction.lag.ms", Some("9"), Some("1"), true),
+            ("log.cleaner.min.compaction.lag.ms", None, Some("0"), true),
+            ("log.cleaner.delete.retention.ms", Some("9"), Some("1"), true),
+            ("cleanup.policy", Some("compact"), Some("delete"), true),
+            ("cleanup.policy", Some("delete"), Some("delete, compact"), true),
+            ("cleanup.policy", Some("compact"), None, true),
+            ("cleanup.policy", Some("compact,delete"), Some("compact"), false),
+            ("remote.storage.enable", Some("true"), Some("false"), true),
+            ("remote.storage.enable", Some("true"), None, true),
+            ("remote.storage.enable", Some("false"), Some("true"), false),
+            ("unclean.leader.election.enable", Some("false"), None, true),
+            ("unclean.leader.election.enable", Some("true"), None, false),
+            ("segment.ms", Some("9"), Some("1"), false),
+        ] {
+            assert_eq!(deletes_more(name, old, new), deletes, "{name}: {old:?} -> {new:?}");
+        }
+    }
+}

@@ -1,0 +1,297 @@
+//! Runs `add-controller` and `remove-controller`.
+//!
+//! Invariant: with `--dry-run` the tool sends no request that changes anything.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use ottla_cli::args::Options;
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, QuorumInfo, QuorumListener, QuorumReplica};
+use ottla_wire::common::config_providers;
+use ottla_wire::common::uuid::Uuid;
+use serde_json::json;
+
+use super::majority;
+use crate::feature_levels::require_controller_unregistration;
+use crate::storage::{Meta, listener};
+use crate::topics::kafkas_uuid_error;
+
+/// A controller, as its `server.properties` and its metadata directory describe it.
+#[derive(Debug, PartialEq, Eq)]
+struct Controller {
+    id: i32,
+    directory_id: Uuid,
+    listeners: Vec<QuorumListener>,
+}
+
+const NOT_OF_A_CONTROLLER: &str = "Is this a valid controller configuration file?";
+
+impl Controller {
+    fn read(properties: &BTreeMap<String, String>) -> Result<Controller, Failure> {
+        let odd = |text: String| Failure::new(format!("{text} {NOT_OF_A_CONTROLLER}"));
+        let id = properties.get("node.id").ok_or_else(|| odd("node.id not found in configuration file.".to_owned()))?;
+        let id: i32 = id.trim().parse().map_err(|_| Failure::new(format!("For input string: \"{id}\"")))?;
+        if id < 0 {
+            return Err(odd("node.id was negative in configuration file.".to_owned()));
+        }
+        if !properties.get("process.roles").is_some_and(|roles| roles.contains("controller")) {
+            return Err(odd("process.roles did not contain 'controller' in configuration file.".to_owned()));
+        }
+        let first_log_dir = properties.get("log.dirs").and_then(|dirs| dirs.trim().split(',').next());
+        let directory = properties.get("metadata.log.dir").map(String::as_str).or(first_log_dir);
+        let directory = directory.ok_or_else(|| odd("Neither metadata.log.dir nor log.dirs were found.".to_owned()))?;
+        Ok(Controller { id, directory_id: directory_id(directory.trim())?, listeners: listeners(properties)? })
+    }
+
+    /// Formats the addresses as `CONTROLLER://host:9093`, separated by commas.
+    fn addresses(&self) -> String {
+        self.listeners.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    }
+}
+
+fn directory_id(directory: &str) -> Result<Uuid, Failure> {
+    let meta = match Meta::read(directory) {
+        Some(Ok(meta)) => meta,
+        Some(Err(reason)) => return Err(Failure::new(format!("Unable to read meta.properties from {directory}: {reason}"))),
+        None => {
+            let failure = Failure::new(format!("Unable to read meta.properties from {directory}"));
+            return Err(failure.advise("run this where the controller runs, once its directory is formatted"));
+        }
+    };
+    meta.directory_id.ok_or_else(|| Failure::new(format!("No directory id found in {directory}")))
+}
+
+/// Returns the addresses of the controller. Its advertised listeners take precedence over those
+/// that it binds to.
+fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<QuorumListener>, Failure> {
+    let mut known = BTreeMap::new();
+    for setting in ["listeners", "advertised.listeners"] {
+        let all = properties.get(setting).map(String::as_str).unwrap_or_default();
+        for text in all.split(',').map(str::trim).filter(|text| !text.is_empty()) {
+            let malformed = || Failure::new(format!("Unable to parse {text} to a broker endpoint"));
+            let (name, host, port) = listener(text).ok_or_else(malformed)?;
+            let name = name.to_uppercase();
+            let host = if host.is_empty() { "localhost" } else { host }.to_owned();
+            known.insert(name.clone(), QuorumListener { name, host, port: port.parse().map_err(|_| malformed())? });
+        }
+    }
+    let Some(names) = properties.get("controller.listener.names") else {
+        return Err(Failure::new(format!("controller.listener.names was not found. {NOT_OF_A_CONTROLLER}")));
+    };
+    let mut found = Vec::new();
+    for name in names.split(',').map(|name| name.trim().to_uppercase()) {
+        let unknown = || Failure::new(format!("Cannot find information about controller listener name: {name}"));
+        let listener = known.get(&name).ok_or_else(unknown)?;
+        if !found.contains(listener) {
+            found.push(listener.clone());
+        }
+    }
+    Ok(found)
+}
+
+pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let Some(path) = options.last("command-config") else {
+        let text = "You must supply the configuration file of the controller you are adding when using add-controller.";
+        let failure = Failure::new(text);
+        return Err(if session.compat() { failure } else { failure.advise("--command-config names it") }.into());
+    };
+    let mut properties = connect::properties_file(session, path)?;
+    let unresolved = config_providers::resolve(&mut properties).map_err(|error| Failure::new(error.to_string()))?;
+    for warning in unresolved {
+        session.warn(format_args!("{path}: {warning}"));
+    }
+    let controller = Controller::read(&properties)?;
+    let dry_run = options.has("dry-run");
+    if dry_run && session.compat() {
+        return said(session, &controller, true);
+    }
+    // Most of these properties are for the controller and not for a client, so unknown ones cause
+    // no warnings.
+    let config = connect::admin_builder(session, options, properties)?.build().map_err(ConnectError::from)?;
+    connect::with_client(session, &config, async |session, admin| {
+        if !session.compat() {
+            check_addition(session, admin, &controller, options).await?;
+        }
+        if !dry_run {
+            let adding = admin.add_raft_voter(controller.id, controller.directory_id, &controller.listeners);
+            session.with_progress("Adding the controller", adding).await?;
+        }
+        said(session, &controller, dry_run)
+    })
+}
+
+/// Checks that the quorum can take the controller, and goes on with it.
+async fn check_addition(session: &mut Session, admin: &Admin, controller: &Controller, options: &Options) -> anyhow::Result<()> {
+    let (id, quorum) = (controller.id, dynamic_quorum(admin).await?);
+    let is_voter = quorum.voters.iter().any(|voter| voter.replica_id == id);
+    let observer = quorum.observers.iter().find(|it| (it.replica_id, it.replica_directory_id) == (id, controller.directory_id));
+    match observer {
+        Some(observer) if !is_voter && !options.has("force") => {
+            let voters: Vec<&QuorumReplica> = quorum.voters.iter().chain([observer]).collect();
+            majority::require(session, admin, &quorum, &voters, &format!("adding controller {id}")).await?;
+        }
+        // The leader itself refuses a voter, and a controller that has never fetched.
+        _ if !options.has("dry-run") => {}
+        _ if is_voter => return Err(Failure::new(format!("controller {id} is already a voter")).into()),
+        None => session.warn(format_args!("controller {id} does not follow the leader yet; start it before you add it")),
+        Some(_) => {}
+    }
+    Ok(())
+}
+
+/// Describes the quorum, unless its voters cannot change. Only then do they lack directories.
+async fn dynamic_quorum(admin: &Admin) -> anyhow::Result<QuorumInfo> {
+    let quorum = admin.describe_metadata_quorum().await?;
+    if !quorum.voters.is_empty() && quorum.voters.iter().all(|voter| voter.replica_directory_id.is_zero()) {
+        let failure = Failure::new("cannot change the voters of a static quorum (controller.quorum.voters)");
+        return Err(failure.advise("run 'kafka-features upgrade --feature kraft.version=1' first").into());
+    }
+    Ok(quorum)
+}
+
+fn said(session: &mut Session, controller: &Controller, dry_run: bool) -> anyhow::Result<Exit> {
+    let Controller { id, directory_id, .. } = controller;
+    if session.format() == Format::Json {
+        let addresses: Vec<String> = controller.listeners.iter().map(ToString::to_string).collect();
+        let directory_id = directory_id.to_string();
+        print_json(
+            session,
+            &json!({"id": id, "nodeId": id, "directoryId": directory_id, "endpoints": addresses, "change": "added", "dryRun": dry_run}),
+        )?;
+        return Ok(Exit::SUCCESS);
+    }
+    let begin = if dry_run { "DRY RUN of adding" } else { "Added" };
+    writeln!(session.out, "{begin} controller {id} with directory id {directory_id} and endpoints: {}", controller.addresses())?;
+    Ok(Exit::SUCCESS)
+}
+
+pub(super) fn remove(session: &mut Session, options: &Options, id: i32, directory: &str) -> anyhow::Result<Exit> {
+    let unregisters = options.has("unregister");
+    if unregisters && session.compat() {
+        return Err(Usage::new("unrecognized arguments: '--unregister'").into());
+    }
+    if id < 0 {
+        return Err(Failure::new(format!("Invalid negative --controller-id: {id}")).into());
+    }
+    let malformed = |_| Failure::new(format!("Failed to parse --controller-directory-id: {}", kafkas_uuid_error(directory)));
+    let directory_id: Uuid = directory.parse().map_err(malformed)?;
+    let dry_run = options.has("dry-run");
+    if dry_run && session.compat() {
+        return removed(session, id, directory_id, true, false);
+    }
+    connect::with_admin(session, options, "removeRaftVoter", async |session, admin| {
+        if unregisters {
+            require_controller_unregistration(admin).await?;
+        }
+        if !session.compat() && !is_meant(session, admin, id, directory_id, options).await? {
+            return Ok(Exit::FAILURE);
+        }
+        if !dry_run {
+            session.with_progress("Removing the controller", admin.remove_raft_voter(id, directory_id)).await?;
+        }
+        if unregisters
+            && !dry_run
+            && let Err(error) = session.with_progress("Unregistering the controller", admin.unregister_controller(id)).await
+        {
+            removed(session, id, directory_id, false, false)?;
+            let failure = Failure::new(format!("Failed to unregister controller {id}: {error}"));
+            return Err(failure.advise(format!("run 'kafka-cluster unregister-controller --id {id}'")).into());
+        }
+        removed(session, id, directory_id, dry_run, unregisters)
+    })
+}
+
+/// Checks that this voter exists and that the others can do without it, and asks the user before it
+/// loses its vote.
+async fn is_meant(session: &mut Session, admin: &Admin, id: i32, directory_id: Uuid, options: &Options) -> anyhow::Result<bool> {
+    let quorum = dynamic_quorum(admin).await?;
+    let voters = &quorum.voters;
+    let ids = voters.iter().map(|voter| voter.replica_id.to_string()).collect::<Vec<_>>().join(", ");
+    match voters.iter().find(|voter| voter.replica_id == id) {
+        None => {
+            let failure = Failure::new(format!("controller {id} is not a voter; the voters are {ids}"));
+            let advice = format!("'kafka-cluster unregister-controller --id {id}' only unregisters it");
+            return Err(if options.has("unregister") { failure.advise(advice) } else { failure }.into());
+        }
+        Some(voter) if voter.replica_directory_id != directory_id => {
+            let actual = voter.replica_directory_id;
+            return Err(Failure::new(format!("the directory id of controller {id} is {actual}, not {directory_id}")).into());
+        }
+        Some(_) => {}
+    }
+    if !options.has("force") {
+        let others: Vec<&QuorumReplica> = voters.iter().filter(|voter| voter.replica_id != id).collect();
+        if others.is_empty() {
+            return Err(Failure::new(format!("controller {id} is the only voter")).advise("add another one first").into());
+        }
+        majority::require(session, admin, &quorum, &others, &format!("removing controller {id}")).await?;
+    }
+    if options.has("dry-run") {
+        return Ok(true);
+    }
+    let leads = if quorum.leader_id == id { ", which leads it," } else { "" };
+    session.confirm(&format!("Remove controller {id}{leads} from the quorum of {ids}?"), false)
+}
+
+fn removed(session: &mut Session, id: i32, directory_id: Uuid, dry_run: bool, is_unregistered: bool) -> anyhow::Result<Exit> {
+    if session.format() == Format::Json {
+        let mut change = json!({"id": id, "nodeId": id, "directoryId": directory_id.to_string(), "change": "removed", "dryRun": dry_run});
+        if is_unregistered {
+            change["unregistered"] = true.into();
+        }
+        print_json(session, &change)?;
+        return Ok(Exit::SUCCESS);
+    }
+    // Kafka's tool prints two blanks here too.
+    let begin = if dry_run { "DRY RUN of removing " } else { "Removed " };
+    writeln!(session.out, "{begin} KRaft controller {id} with directory id {directory_id}")?;
+    if is_unregistered {
+        writeln!(session.out, "{} KRaft controller {id}", if dry_run { "DRY RUN of unregistering" } else { "Unregistered" })?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn properties(lines: &[(&str, &str)]) -> BTreeMap<String, String> {
+        lines.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    }
+
+    #[test]
+    fn a_controller_is_what_its_files_say() {
+        let directory = tempfile::tempdir().expect("a directory");
+        std::fs::write(
+            directory.path().join("meta.properties"),
+            "version=1\nnode.id=3\ncluster.id=c\ndirectory.id=AAAAAAAAAAAAAAAAAAAABw\n",
+        )
+        .expect("written");
+        let path = directory.path().display().to_string();
+        let file = properties(&[
+            ("node.id", "3"),
+            ("process.roles", "controller"),
+            ("log.dirs", &path),
+            ("listeners", "controller://:9093, SECOND://[::1]:9094"),
+            ("advertised.listeners", "CONTROLLER://c3:9093"),
+            ("controller.listener.names", "CONTROLLER,second"),
+        ]);
+        let controller = Controller::read(&file).expect("read");
+        assert_eq!((controller.id, controller.directory_id), (3, Uuid::from_u128(7)));
+        assert_eq!(controller.addresses(), "CONTROLLER://c3:9093, SECOND://[::1]:9094");
+    }
+
+    #[test]
+    fn what_a_file_lacks_is_named() {
+        let message = |lines: &[(&str, &str)]| Controller::read(&properties(lines)).expect_err("refused").to_string();
+        assert_eq!(message(&[]), "node.id not found in configuration file. Is this a valid controller configuration file?");
+        assert!(message(&[("node.id", "1"), ("process.roles", "broker")]).starts_with("process.roles did not contain 'controller'"));
+        assert!(message(&[("node.id", "1"), ("process.roles", "controller")]).starts_with("Neither metadata.log.dir nor log.dirs"));
+        assert!(listeners(&properties(&[("listeners", "A://:1")])).is_err());
+        assert!(listeners(&properties(&[("listeners", "A://:1"), ("controller.listener.names", "B")])).is_err());
+    }
+}

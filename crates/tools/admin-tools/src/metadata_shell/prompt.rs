@@ -1,0 +1,122 @@
+//! The interactive shell, which reads commands from a terminal or a pipe.
+
+use std::io::{self, BufRead, Write};
+
+use anyhow::Context;
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
+use rustyline::completion::Completer;
+use rustyline::error::ReadlineError;
+use rustyline::highlight::Highlighter;
+use rustyline::hint::Hinter;
+use rustyline::history::MemHistory;
+use rustyline::validate::Validator;
+use rustyline::{CompletionType, Config, Editor, Helper};
+
+use super::commands::{self, Shell, Surroundings};
+
+const PROMPT: &str = ">> ";
+
+/// Runs commands until `exit` or the end of the input.
+pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exit> {
+    write!(session.out, "Loading...\nStarting...\n[ Kafka Metadata Shell ]\n")?;
+    let mut history = Vec::new();
+    if session.has_console() {
+        session.out.flush()?;
+        let config = Config::builder().completion_type(CompletionType::List).auto_add_history(true).build();
+        let lines = MemHistory::with_config(&config);
+        let mut editor = Editor::with_history(config, lines).context("cannot read from the terminal")?;
+        editor.set_helper(Some(Paths { shell }));
+        while editor.helper().is_some_and(|paths| !paths.shell.is_over) {
+            let line = match editor.readline(PROMPT) {
+                Ok(line) => line,
+                Err(ReadlineError::Interrupted) => continue,
+                Err(ReadlineError::Eof) => break,
+                Err(error) => return Err(error).context("cannot read from the terminal"),
+            };
+            if let Some(paths) = editor.helper_mut() {
+                take(session, &mut paths.shell, &mut history, line)?;
+            }
+        }
+        return Ok(Exit::SUCCESS);
+    }
+    let mut lines = io::stdin().lock().lines();
+    while !shell.is_over {
+        write!(session.out, "{PROMPT}")?;
+        session.out.flush()?;
+        let Some(line) = lines.next() else { break };
+        take(session, &mut shell, &mut history, line.context("cannot read standard input")?)?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+fn take(session: &mut Session, shell: &mut Shell, history: &mut Vec<String>, line: String) -> io::Result<()> {
+    let words: Vec<String> = words(&line);
+    if !words.is_empty() {
+        history.push(line);
+    }
+    let surroundings = Surroundings { history, width: session.width() };
+    shell.run(&words, Some(&surroundings), &mut session.out)?;
+    session.out.flush()
+}
+
+/// Splits a line into words. Quotes keep blanks inside a word, and a backslash removes the special
+/// meaning of the next character.
+fn words(line: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    let (mut word, mut quote) = (None::<String>, None);
+    let mut letters = line.chars();
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' => word.get_or_insert_default().extend(letters.next()),
+            _ if quote == Some(letter) => quote = None,
+            '"' | '\'' if quote.is_none() => {
+                quote = Some(letter);
+                word.get_or_insert_default();
+            }
+            _ if quote.is_none() && letter.is_whitespace() => words.extend(word.take()),
+            _ => word.get_or_insert_default().push(letter),
+        }
+    }
+    words.extend(word);
+    words
+}
+
+/// Completes commands and paths.
+struct Paths {
+    shell: Shell,
+}
+
+impl Completer for Paths {
+    type Candidate = String;
+
+    fn complete(&self, line: &str, position: usize, _: &rustyline::Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
+        let typed = &line[..position];
+        let start = typed.rfind(char::is_whitespace).map_or(0, |blank| blank + 1);
+        let last = &typed[start..];
+        let candidates = match typed[..start].trim() {
+            "" | "man" => commands::names().filter(|name| name.starts_with(last)).map(str::to_owned).collect(),
+            _ => self.shell.completions(last),
+        };
+        Ok((start, candidates))
+    }
+}
+
+impl Hinter for Paths {
+    type Hint = String;
+}
+
+impl Highlighter for Paths {}
+impl Validator for Paths {}
+impl Helper for Paths {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quotes_and_backslashes_keep_words_together() {
+        assert_eq!(words("  ls 'a b'c \"\" d\\ e "), ["ls", "a bc", "", "d e"]);
+        assert!(words(" ").is_empty());
+    }
+}

@@ -1,0 +1,138 @@
+//! Asks the brokers how large the partitions are, and how much more their disks can take.
+
+use std::collections::BTreeMap;
+
+use ottla_balance::Volume;
+use ottla_cli::brokers::Registered;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, LogDirDescription};
+use ottla_wire::common::topic_partition::TopicPartition;
+
+use super::Sizes;
+use super::spread::{Broker, Brokers, State};
+
+/// No partition counts as larger than this, so that sums cannot overflow whatever a broker says.
+const LARGEST: i64 = 1 << 43;
+
+/// What the brokers say of their log directories.
+#[derive(Debug, Default)]
+pub(crate) struct Disks {
+    /// The size of each partition's largest replica.
+    pub(crate) sizes: Sizes,
+    /// The partitions on each broker that has answered.
+    pub(crate) held: BTreeMap<i32, Vec<TopicPartition>>,
+    /// All registered brokers.
+    pub(crate) brokers: Brokers,
+}
+
+impl Disks {
+    /// Asks all brokers that run, and warns if one does not answer.
+    pub(crate) async fn read(session: &mut Session, admin: &Admin, registered: &Registered) -> Disks {
+        let running: Vec<i32> = registered.running().into_iter().collect();
+        let mut answers = session.with_progress("Reading the sizes of partitions", admin.describe_log_dirs(&running, None)).await;
+        let mut disks = Disks::default();
+        for broker in registered.all() {
+            let (state, room) = match answers.remove(&broker.id) {
+                None => (State::Down, None),
+                Some(Err(error)) => {
+                    session.warn(format_args!("planning without the disk usage of broker {}: {error}", broker.id));
+                    (State::Open, None)
+                }
+                Some(Ok(directories)) => {
+                    let intake = intake(&directories);
+                    let held = disks.held.entry(broker.id).or_default();
+                    for (partition, replica) in directories.into_values().flat_map(|directory| directory.replicas) {
+                        let size = disks.sizes.entry(partition.clone()).or_default();
+                        *size = counted_size(replica.size).max(*size);
+                        held.push(partition);
+                    }
+                    intake
+                }
+            };
+            disks.brokers.insert(broker.id, Broker { rack: broker.rack.clone(), state, room });
+        }
+        disks
+    }
+
+    /// Returns the chosen brokers for a plan, or an error if only some of them have a rack.
+    pub(crate) fn chosen(&self, is_chosen: &dyn Fn(i32) -> bool, ignores_racks: bool) -> Result<Brokers, Failure> {
+        let mut brokers = self.brokers.clone();
+        brokers.retain(|id, _| is_chosen(*id));
+        if ignores_racks {
+            brokers.values_mut().for_each(|broker| broker.rack = None);
+        }
+        // A broker without a rack may stand in any rack, so no plan could promise a spread.
+        let without_rack = brokers.iter().find(|(_, broker)| broker.rack.is_none() && broker.state != State::Down);
+        if let (Some((id, _)), true) = (without_rack, brokers.values().any(|broker| broker.rack.is_some())) {
+            let failure = Failure::new(format!("broker {id} has no rack, but other brokers have one"));
+            return Err(failure.advise("set its broker.rack, or add --disable-rack-aware"));
+        }
+        Ok(brokers)
+    }
+}
+
+pub fn counted_size(size: i64) -> u64 {
+    size.clamp(0, LARGEST).unsigned_abs()
+}
+
+/// Returns whether a broker with these directories takes replicas, and how many bytes. Brokers
+/// before Kafka 3.3 do not report their free space.
+fn intake(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u64>) {
+    let is_cordoned = !directories.is_empty() && directories.values().all(|it| it.is_cordoned || it.error.is_some());
+    // Directories on one volume report the same numbers, and the volume counts once.
+    let mut volumes: BTreeMap<(i64, i64), (Volume, bool)> = BTreeMap::new();
+    for directory in directories.values().filter(|it| it.error.is_none()) {
+        let Some((total, usable)) = directory.total_bytes.zip(directory.usable_bytes) else { continue };
+        let volume = Volume { total: total.unsigned_abs(), usable: usable.unsigned_abs(), held: 0 };
+        let (volume, is_open) = volumes.entry((total, usable)).or_insert((volume, false));
+        volume.held = directory.replicas.values().map(|it| counted_size(it.size)).fold(volume.held, u64::saturating_add);
+        *is_open |= is_cordoned || !directory.is_cordoned;
+    }
+    let room = volumes.values().filter(|(_, is_open)| *is_open).map(|(volume, _)| volume.room()).reduce(u64::saturating_add);
+    match room {
+        _ if is_cordoned => (State::Cordoned, room),
+        Some(0) => (State::Full, room),
+        _ => (State::Open, room),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_client::admin::ReplicaInfo;
+
+    fn of(directories: &[(i64, i64, bool)]) -> (State, Option<u64>) {
+        let directory = |&(total, usable, is_cordoned): &(i64, i64, bool)| LogDirDescription {
+            error: None,
+            replicas: BTreeMap::new(),
+            total_bytes: Some(total),
+            usable_bytes: Some(usable),
+            is_cordoned,
+        };
+        intake(&directories.iter().enumerate().map(|(at, it)| (format!("/{at}"), directory(it))).collect())
+    }
+
+    #[test]
+    fn room_is_what_the_open_volumes_have_beyond_their_reserve() {
+        assert_eq!(of(&[(100, 50, false), (100, 50, false), (200, 30, false), (100, 90, true)]), (State::Open, Some(65)));
+        assert_eq!(of(&[(100, 4, false)]), (State::Full, Some(0)));
+        assert_eq!(of(&[(100, 50, true)]), (State::Cordoned, Some(45)));
+        assert_eq!(of(&[]), (State::Open, None));
+    }
+
+    #[test]
+    fn the_files_of_other_programs_do_not_make_a_broker_too_full() {
+        const GIB: i64 = 1 << 30;
+        let on_a_terabyte = |held, usable| {
+            let replicas = [(TopicPartition::new("t", 0), ReplicaInfo { size: held, offset_lag: 0, is_future: false })].into();
+            let (total_bytes, usable_bytes) = (Some(1000 * GIB), Some(usable));
+            intake(
+                &[("/data".to_owned(), LogDirDescription { error: None, replicas, total_bytes, usable_bytes, is_cordoned: false })].into(),
+            )
+        };
+        assert_eq!(on_a_terabyte(0, 40 * GIB), (State::Open, Some(38 << 30)));
+        assert_eq!(on_a_terabyte(0, GIB), (State::Full, Some(0)));
+        assert_eq!(on_a_terabyte(960 * GIB, 40 * GIB), (State::Full, Some(0)));
+    }
+}

@@ -1,0 +1,158 @@
+//! The rule that no tool gives up the last replica of a partition, or leaves too few brokers for
+//! its replication factor. These are all the actions that could:
+//!
+//! | Action | Check |
+//! |---|---|
+//! | Every plan that a tool makes | [`too_few_brokers`] |
+//! | `kafka-reassign-partitions --execute` | [`check_targets`] |
+//! | `kafka-reassign-partitions --cancel` | [`check_cancel`] |
+//! | Every plan for which the user names no target brokers | [`check_listed`] |
+//! | `kafka-cluster drain`, `decommission` | [`check_source`] |
+//! | `kafka-cluster decommission` | [`check_empty`] |
+//! | `kafka-cluster unregister` | [`Placement::depends_on`] |
+//!
+//! Deleting a topic and an unclean election give up records on purpose, so they ask instead.
+
+use ottla_cli::brokers::Registered;
+use ottla_cli::exit::Failure;
+use ottla_client::ClientError;
+use ottla_client::admin::Admin;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::ids;
+use crate::counts::counted;
+
+/// Where a partition is.
+#[derive(Clone, Debug)]
+pub struct Placement {
+    pub partition: TopicPartition,
+    pub leader: Option<i32>,
+    pub replicas: Vec<i32>,
+    pub isr: Vec<i32>,
+}
+
+impl Placement {
+    /// Returns whether this broker has a replica, and no other one is in sync. With an empty ISR
+    /// the metadata does not say which replica has all records.
+    pub(crate) fn depends_on(&self, id: i32) -> bool {
+        self.replicas.contains(&id) && self.isr.iter().all(|member| *member == id)
+    }
+}
+
+/// Returns all partitions that the user may describe.
+pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientError> {
+    let listings = admin.list_topics().await?;
+    let metadata = admin.cluster().metadata();
+    let mut placements = Vec::new();
+    for topic in listings.iter().filter_map(|listing| metadata.topic(&listing.name)) {
+        placements.extend(topic.partitions.iter().map(|it| Placement {
+            partition: TopicPartition::new(topic.name.clone(), it.partition),
+            leader: it.leader,
+            replicas: it.replicas.clone(),
+            isr: it.isr.clone(),
+        }));
+    }
+    Ok(placements)
+}
+
+/// Returns whether [`placements`] may lack topics. The list of all topics silently omits what the
+/// user may not describe, while a request by name is refused, even if no topic has the name.
+pub(crate) async fn may_lack_topics(admin: &Admin) -> bool {
+    let names = ["ottla-cluster-unused-name".to_owned()];
+    let described = admin.describe_topics(&names).await;
+    described.values().any(|result| result.as_ref().is_err_and(|error| error.is(ErrorCode::TopicAuthorizationFailed)))
+}
+
+/// Returns the error for a partition that only `usable` brokers can hold. `obstacle` says why
+/// another one cannot.
+pub(crate) fn too_few_brokers(partition: &TopicPartition, count: usize, usable: usize, obstacle: Option<String>) -> Failure {
+    Failure {
+        message: format!("{partition} cannot have {count} replicas: not enough brokers ({usable} available)"),
+        advice: obstacle,
+        exception: None,
+    }
+}
+
+/// Returns an error if a move needs a broker that is down. Such a broker may keep its replicas, as
+/// long as the partition does not depend on it alone.
+pub fn check_targets(registered: &Registered, now: &[i32], targets: &[i32]) -> Result<(), Failure> {
+    let are_all_down = targets != now && targets.iter().all(|id| registered.is_down(*id));
+    targets.iter().filter(|id| are_all_down || !now.contains(id)).try_for_each(|id| registered.check(*id))
+}
+
+/// Returns an error if a broker serves and is in no list of brokers, because it lacks the listener
+/// of this connection. A plan would take it for gone, and move its replicas away. A broker that is
+/// gone stays in an ISR only as its last member. The brokers in `excused` need not be listed.
+pub(crate) fn check_listed(registered: &Registered, placements: &[Placement], excused: &[i32]) -> Result<(), Failure> {
+    let listed: Vec<i32> = registered.all().map(|broker| broker.id).collect();
+    for placement in placements.iter().filter(|it| it.isr.len() > 1) {
+        if let Some(id) = placement.isr.iter().find(|id| !listed.contains(id) && !excused.contains(id)) {
+            let failure = Failure::new(format!("broker {id} is in sync for {}, but has no address on this listener", placement.partition));
+            return Err(failure.advise("point --bootstrap-server to a listener that all brokers have"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns an error if a partition has no leader from which it could be copied.
+pub(crate) fn check_source(placement: &Placement) -> Result<(), Failure> {
+    if placement.leader.is_some() {
+        return Ok(());
+    }
+    let failure = Failure::new(format!("{} has no leader, so its records cannot be copied", placement.partition));
+    Err(failure.advise(format!("start a broker that has them ({}), or delete the topic", ids(&placement.replicas))))
+}
+
+/// Returns an error if only the replicas that a move adds are in sync. With unclean elections the
+/// controller would delete them all the same.
+pub fn check_cancel(placement: &Placement, adding: &[i32]) -> Result<(), Failure> {
+    if placement.isr.is_empty() || !placement.isr.iter().all(|id| adding.contains(id)) {
+        return Ok(());
+    }
+    let failure = Failure::new(format!("cancelling the move of {} would delete its last in-sync replica", placement.partition));
+    Err(failure.advise("let the move finish, or wait until one of the original replicas is in sync"))
+}
+
+/// Returns an error without advice if a broker holds replicas.
+pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failure> {
+    let held: Vec<&Placement> = placements.iter().filter(|it| it.replicas.contains(&id)).collect();
+    let Some(first) = held.first() else { return Ok(()) };
+    let holds = format!("broker {id} still holds {}", counted(held.len(), "replica"));
+    let last: Vec<&Placement> = held.iter().copied().filter(|it| it.depends_on(id)).collect();
+    Err(Failure::new(match last.as_slice() {
+        [] => format!("{holds}, such as {}", first.partition),
+        [one] => format!("{holds}, and no other broker is in sync for {}", one.partition),
+        [one, more @ ..] => format!("{holds}, and no other broker is in sync for {} and {} more", one.partition, more.len()),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn placement(number: i32, replicas: &[i32], isr: &[i32]) -> Placement {
+        Placement {
+            partition: TopicPartition::new("t", number),
+            leader: isr.first().copied(),
+            replicas: replicas.to_vec(),
+            isr: isr.to_vec(),
+        }
+    }
+
+    #[test]
+    fn a_broker_with_replicas_is_not_empty() {
+        let all = [placement(0, &[1, 2], &[1, 2]), placement(1, &[2, 3], &[2]), placement(2, &[2, 4], &[])];
+        let said = |id| check_empty(&all, id).unwrap_err().message;
+        assert_eq!(said(1), "broker 1 still holds 1 replica, such as t-0");
+        assert_eq!(said(2), "broker 2 still holds 3 replicas, and no other broker is in sync for t-1 and 1 more");
+        assert_eq!(said(4), "broker 4 still holds 1 replica, and no other broker is in sync for t-2");
+        assert_eq!(check_empty(&all, 5), Ok(()));
+    }
+
+    #[test]
+    fn a_move_is_not_cancelled_if_only_its_new_replicas_are_in_sync() {
+        assert!(check_cancel(&placement(0, &[2, 3, 1], &[2]), &[2, 3]).is_err());
+        assert_eq!(check_cancel(&placement(0, &[2, 3, 1], &[1, 2]), &[2, 3]), Ok(()));
+    }
+}

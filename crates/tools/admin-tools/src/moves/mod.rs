@@ -1,0 +1,42 @@
+//! What the tools that move replicas share: `kafka-reassign-partitions`, and the commands of
+//! `kafka-cluster` that add and remove brokers or rebalance them.
+//!
+//! [`disks`] asks the brokers for sizes and free space, [`spread`] makes a plan from them,
+//! [`summary`] says what the plan costs, [`stalls`] warns if it holds up producers, and [`guard`]
+//! refuses what would lose replicas. [`start`] begins the moves, and [`progress`] shows them.
+
+pub mod balancer_status;
+pub mod disks;
+pub mod guard;
+pub(crate) mod progress;
+pub(crate) mod spread;
+pub mod stalls;
+pub(crate) mod start;
+pub mod summary;
+
+use std::collections::BTreeMap;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::Usage;
+use ottla_wire::common::topic_partition::TopicPartition;
+
+use crate::units;
+
+/// The brokers that have replicas of each partition. The first one is the preferred leader.
+pub(crate) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
+
+/// The size of each partition in bytes. A partition that is missing counts as empty.
+pub(crate) type Sizes = BTreeMap<TopicPartition, u64>;
+
+/// Returns `1,2,3`.
+pub(crate) fn ids(brokers: &[i32]) -> String {
+    brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// Returns the bytes per second that a flag gives as a number, or with a unit as in `10m`.
+pub(crate) fn rate(options: &Options, flag: &str) -> Result<Option<i64>, Usage> {
+    let Some(text) = options.value(flag)?.filter(|_| !options.is_worded_by_kafka()) else { return options.parsed(flag) };
+    let bytes = units::bytes(&format!("--{flag}"), text).map_err(|failure| Usage(failure.to_string()))?;
+    let wrong = |_| Usage(format!("--{flag} takes bytes per second, such as 500000, 500k or 10m, not '{text}'"));
+    bytes.parse().map(Some).map_err(wrong)
+}

@@ -1,0 +1,144 @@
+//! Shows how much of a plan was copied and how much time is left: as a bar on a terminal, and else
+//! as a line for each change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use indicatif::{HumanBytes, HumanDuration, ProgressBar, ProgressStyle};
+use ottla_cli::session::Session;
+use ottla_client::admin::TopicPartitionReplica;
+use ottla_wire::common::topic_partition::TopicPartition;
+use tokio::time::Instant;
+
+/// The size of a new replica in bytes: the part that was copied, and the total.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Copied {
+    pub(crate) done: u64,
+    pub(crate) total: u64,
+}
+
+/// The progress of all copies.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    copies: BTreeMap<TopicPartitionReplica, Copied>,
+    partitions: usize,
+    moving: usize,
+    /// The recent speed in bytes per second.
+    rate: f64,
+    shown_at: Option<Instant>,
+    bar: Option<ProgressBar>,
+    /// The last line, if there is no terminal for a bar.
+    told: String,
+}
+
+impl Progress {
+    pub(crate) fn of(partitions: usize) -> Progress {
+        Progress { partitions, ..Progress::default() }
+    }
+
+    /// Shows that this many partitions have yet to move, and how far their copies are.
+    pub(crate) fn show(&mut self, session: &mut Session, moving: usize, copies: BTreeMap<TopicPartitionReplica, Copied>) {
+        let elapsed = self.shown_at.replace(Instant::now()).filter(|_| !self.copies.is_empty()).map_or(Duration::ZERO, |at| at.elapsed());
+        self.update(moving, copies, elapsed);
+        let (text, Copied { done, total }) = (self.text(), self.sum());
+        if session.quiet() {
+            return;
+        }
+        if session.terminals.stderr {
+            let bar = self.bar.get_or_insert_with(|| ProgressBar::new(0));
+            if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}") {
+                bar.set_style(style);
+            }
+            bar.set_length(total);
+            bar.set_position(done);
+            bar.set_message(text);
+        } else if self.told != text {
+            session.warn(&text);
+            self.told = text;
+        }
+        if moving == 0 {
+            self.hide();
+        }
+    }
+
+    /// Takes the bar off the terminal until it is shown again, so that a line can be printed.
+    pub(crate) fn hide(&mut self) {
+        if let Some(bar) = self.bar.take() {
+            bar.finish_and_clear();
+        }
+    }
+
+    /// Takes partitions out of the plan, so that they do not count as complete.
+    pub(crate) fn give_up(&mut self, partitions: &BTreeSet<TopicPartition>) {
+        self.partitions = self.partitions.saturating_sub(partitions.len());
+        self.copies.retain(|replica, _| !partitions.contains(&replica.topic_partition));
+    }
+
+    fn sum(&self) -> Copied {
+        self.copies.values().fold(Copied::default(), |sum, copy| Copied { done: sum.done + copy.done, total: sum.total + copy.total })
+    }
+
+    /// Stores the current state of the copies. A copy that is no longer listed is complete.
+    fn update(&mut self, moving: usize, now: BTreeMap<TopicPartitionReplica, Copied>, elapsed: Duration) {
+        let before = self.sum().done;
+        for (replica, copy) in &mut self.copies {
+            copy.done = now.get(replica).map_or(copy.total, |copy| copy.done);
+        }
+        self.copies.extend(now);
+        self.moving = moving;
+        let seconds = elapsed.as_secs_f64();
+        if seconds > 0.0 {
+            let latest = self.sum().done.saturating_sub(before) as f64 / seconds;
+            self.rate = if self.rate > 0.0 { 0.7 * self.rate + 0.3 * latest } else { latest };
+        }
+    }
+
+    fn text(&self) -> String {
+        let Copied { done, total } = self.sum();
+        let partitions = format!("{} of {} partitions", self.partitions.saturating_sub(self.moving), self.partitions);
+        let bytes = format!("{} of {}", HumanBytes(done), HumanBytes(total));
+        if self.rate < 1.0 || self.moving == 0 {
+            return format!("{partitions}, {bytes}");
+        }
+        let left = Duration::from_secs_f64((total.saturating_sub(done) as f64 / self.rate).min(1e9));
+        format!("{partitions}, {bytes}, {}/s, {:#} left", HumanBytes(self.rate as u64), HumanDuration(left))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn copies(all: &[(i32, u64, u64)]) -> BTreeMap<TopicPartitionReplica, Copied> {
+        let copy = |(partition, done, total): &(i32, u64, u64)| {
+            let replica = TopicPartitionReplica { topic_partition: TopicPartition::new("t", *partition), broker_id: 2 };
+            (replica, Copied { done: done * MIB, total: total * MIB })
+        };
+        all.iter().map(copy).collect()
+    }
+
+    #[test]
+    fn bytes_and_time_left_follow_the_copies() {
+        let mut progress = Progress::of(2);
+        progress.update(2, copies(&[(0, 0, 100), (1, 0, 20)]), Duration::ZERO);
+        assert_eq!(progress.text(), "0 of 2 partitions, 0 B of 120.00 MiB");
+        progress.update(2, copies(&[(0, 10, 100), (1, 10, 20)]), Duration::from_secs(2));
+        assert_eq!(progress.text(), "0 of 2 partitions, 20.00 MiB of 120.00 MiB, 10.00 MiB/s, 10s left");
+        // The second copy is complete, and no longer listed.
+        progress.update(1, copies(&[(0, 20, 100)]), Duration::from_secs(2));
+        assert_eq!(progress.text(), "1 of 2 partitions, 40.00 MiB of 120.00 MiB, 10.00 MiB/s, 8s left");
+        progress.update(0, copies(&[]), Duration::from_secs(8));
+        assert_eq!(progress.text(), "2 of 2 partitions, 120.00 MiB of 120.00 MiB");
+    }
+
+    #[test]
+    fn a_move_that_was_given_up_is_not_complete() {
+        let mut progress = Progress::of(2);
+        progress.update(2, copies(&[(0, 10, 100), (1, 10, 20)]), Duration::ZERO);
+        progress.give_up(&[TopicPartition::new("t", 0)].into());
+        progress.update(0, copies(&[]), Duration::from_secs(1));
+        assert_eq!(progress.text(), "1 of 1 partitions, 20.00 MiB of 20.00 MiB");
+    }
+}

@@ -1,0 +1,39 @@
+//! Starts reassignments that keep each partition's replication factor.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client::ClientError;
+use ottla_client::admin::Admin;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::time::{Instant, sleep};
+
+use super::summary::Move;
+
+/// The time that a change gets to reach the controller or all brokers.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const PAUSE: Duration = Duration::from_millis(200);
+
+/// Starts the moves, and returns the refusals. A topic may have been deleted meanwhile.
+pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartition, ClientError> {
+    let mut targets: BTreeMap<TopicPartition, Option<Vec<i32>>> =
+        moves.iter().map(|it| (it.partition.clone(), Some(it.to.clone()))).collect_map();
+    let end = Instant::now() + PATIENCE;
+    // If the plan rests on old metadata, it must not change a replication factor by accident.
+    let mut allows_factor_change = false;
+    loop {
+        let results = admin.alter_partition_reassignments_with(&targets, allows_factor_change).await;
+        let mut refusals = results.into_iter().filter_map(|(partition, result)| Some((partition, result.err()?))).collect_map();
+        refusals.retain(|_, error| !error.is(ErrorCode::UnknownTopicOrPartition));
+        targets.retain(|partition, _| refusals.contains_key(partition));
+        match refusals.values().next() {
+            // Clusters before Kafka 4.1 cannot check the factor.
+            Some(error) if error.is_unsupported_version() && !allows_factor_change => allows_factor_change = true,
+            // The controller learns from a heartbeat that a broker is no longer cordoned.
+            Some(error) if error.is(ErrorCode::InvalidReplicaAssignment) && Instant::now() < end => sleep(PAUSE).await,
+            _ => return refusals,
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Says what a plan costs before it runs: the bytes, the time, and the load of each broker.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::time::Duration;
+
+use indicatif::{HumanBytes, HumanDuration};
+use ottla_cli::output::{Cut, Table, TableCell, number, text};
+use ottla_cli::session::Session;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use serde_json::{Value, json};
+
+use super::disks::Disks;
+use super::{Assignment, ids};
+use crate::counts::counted;
+
+/// The speed for which the time is given if nothing limits it. The tool cannot know the real one.
+const EXAMPLE_RATE: u64 = 100 << 20;
+
+/// A partition that gets other replicas, or another order of them.
+#[derive(Clone, Debug)]
+pub struct Move {
+    pub(crate) partition: TopicPartition,
+    pub(crate) from: Vec<i32>,
+    pub(crate) to: Vec<i32>,
+    size: u64,
+}
+
+impl Move {
+    /// Returns a move whose size is not known.
+    pub fn of_unknown_size(partition: TopicPartition, from: Vec<i32>, to: Vec<i32>) -> Move {
+        Move { partition, from, to, size: 0 }
+    }
+
+    /// Returns the brokers that get a copy.
+    pub(crate) fn added(&self) -> Vec<i32> {
+        self.to.iter().copied().filter(|id| !self.from.contains(id)).collect()
+    }
+
+    fn bytes(&self) -> u64 {
+        self.size * self.added().len() as u64
+    }
+}
+
+/// The size of a plan.
+pub(crate) struct Cost {
+    pub(crate) partitions: usize,
+    pub(crate) bytes: u64,
+    /// The most bytes that one broker sends or receives.
+    pub(crate) busiest: u64,
+    pub(crate) throttle: Option<u64>,
+}
+
+impl Cost {
+    /// Returns the time that the busiest broker needs at this rate.
+    fn seconds(&self, rate: u64) -> u64 {
+        self.busiest.div_ceil(rate.max(1)).min(1 << 40)
+    }
+
+    pub(crate) fn estimated_seconds(&self) -> Option<u64> {
+        self.throttle.filter(|rate| *rate > 0).map(|rate| self.seconds(rate))
+    }
+
+    /// Returns the size and the time in one line.
+    pub(crate) fn line(&self) -> String {
+        let size = format!("{} to change, {} to copy", counted(self.partitions, "partition"), HumanBytes(self.bytes));
+        let time = |rate| HumanDuration(Duration::from_secs(self.seconds(rate)));
+        match self.throttle {
+            _ if self.bytes == 0 => size,
+            Some(0) => format!("{size}, which never ends with a throttle of 0"),
+            Some(rate) => format!("{size}, about {} at {}/s a broker", time(rate), HumanBytes(rate)),
+            None => format!("{size} without a throttle, about {} if a broker copies {}/s", time(EXAMPLE_RATE), HumanBytes(EXAMPLE_RATE)),
+        }
+    }
+}
+
+/// What a broker has of the plan's partitions.
+#[derive(Clone, Copy, Debug, Default)]
+struct Share {
+    bytes: u64,
+    replicas: usize,
+    leaders: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Change {
+    before: Share,
+    after: Share,
+    sent: u64,
+    received: u64,
+    new_replicas: usize,
+}
+
+/// The moves of a plan, and what they mean for each broker.
+#[derive(Debug, Default)]
+pub(crate) struct Summary {
+    pub(crate) moves: Vec<Move>,
+    brokers: BTreeMap<i32, Change>,
+    /// The limit of each broker in bytes per second.
+    throttle: Option<u64>,
+}
+
+impl Summary {
+    /// Partitions of `current` that `proposed` lacks stay where they are, and count as load.
+    pub(crate) fn of(current: &Assignment, proposed: &Assignment, disks: &Disks, throttle: Option<u64>) -> Summary {
+        let mut summary = Summary { throttle, ..Summary::default() };
+        for (partition, from) in current {
+            let to = proposed.get(partition).unwrap_or(from);
+            let size = disks.sizes.get(partition).copied().unwrap_or(0);
+            for (replicas, is_after) in [(from, false), (to, true)] {
+                for (at, id) in replicas.iter().enumerate() {
+                    let change = summary.brokers.entry(*id).or_default();
+                    let share = if is_after { &mut change.after } else { &mut change.before };
+                    share.bytes += size;
+                    share.replicas += 1;
+                    share.leaders += usize::from(at == 0);
+                }
+            }
+            if from == to {
+                continue;
+            }
+            let one = Move { partition: partition.clone(), from: from.clone(), to: to.clone(), size };
+            for id in one.added() {
+                let change = summary.brokers.entry(id).or_default();
+                change.received += size;
+                change.new_replicas += 1;
+            }
+            // The leader sends every copy. Usually that is the first replica that runs.
+            if let Some(leader) = from.iter().find(|id| disks.held.contains_key(id)) {
+                summary.brokers.entry(*leader).or_default().sent += one.bytes();
+            }
+            summary.moves.push(one);
+        }
+        summary
+    }
+
+    fn bytes(&self) -> u64 {
+        self.moves.iter().map(Move::bytes).sum()
+    }
+
+    fn cost(&self) -> Cost {
+        let busiest = self.brokers.values().map(|it| it.sent.max(it.received)).max().unwrap_or(0);
+        Cost { partitions: self.moves.len(), bytes: self.bytes(), busiest, throttle: self.throttle }
+    }
+
+    pub(crate) fn line(&self) -> String {
+        self.cost().line()
+    }
+
+    pub(crate) fn moves_table(&self) -> Table {
+        let mut table = Table::new([
+            text("TOPIC").cut(Cut::Middle),
+            number("PARTITION").or("PART"),
+            text("REPLICAS"),
+            text("NEW-REPLICAS"),
+            number("TO-COPY"),
+        ]);
+        for it in &self.moves {
+            let (topic, bytes) = (TableCell::from(&it.partition.topic), HumanBytes(it.bytes()));
+            table.row([topic, it.partition.partition.into(), ids(&it.from).into(), ids(&it.to).into(), bytes.into()]);
+        }
+        table
+    }
+
+    pub(crate) fn brokers_table(&self) -> Table {
+        let mut table = Table::new([number("BROKER"), number("SIZE"), number("REPLICAS"), number("LEADERS")]);
+        for (id, Change { before, after, .. }) in &self.brokers {
+            table.row([
+                TableCell::from(id),
+                format!("{} -> {}", HumanBytes(before.bytes), HumanBytes(after.bytes)).into(),
+                format!("{} -> {}", before.replicas, after.replicas).into(),
+                format!("{} -> {}", before.leaders, after.leaders).into(),
+            ]);
+        }
+        table
+    }
+
+    /// Prints the load of the brokers, the size and the time on standard error.
+    pub(crate) fn announce(&self, session: &mut Session) -> io::Result<()> {
+        if self.moves.is_empty() || session.quiet() {
+            return Ok(());
+        }
+        let table = self.brokers_table().render(session.width(), false);
+        writeln!(session.err, "{table}{}", self.line())
+    }
+
+    /// Warns of brokers that should get nothing, and of partitions that end up in fewer racks,
+    /// because the brokers of the plan leave no other choice or because racks are ignored.
+    pub(crate) fn warn(&self, session: &mut Session, disks: &Disks) {
+        for (id, change) in self.brokers.iter().filter(|(_, change)| change.new_replicas > 0) {
+            let Some(broker) = disks.brokers.get(id) else { continue };
+            let lacks_room = broker.room.is_some_and(|room| room < change.received);
+            if let Some(obstacle) = broker.state.obstacle().or(lacks_room.then_some("is too full")) {
+                session.warn(format_args!("broker {id} {obstacle}, but this plan gives it {}", counted(change.new_replicas, "replica")));
+            }
+        }
+        let racks = |replicas: &[i32]| replicas.iter().filter_map(|id| disks.brokers.get(id)?.rack.as_deref()).collect_set().len();
+        let mut gathered = self.moves.iter().filter(|it| racks(&it.to) < racks(&it.from).min(it.to.len()));
+        if let Some(first) = gathered.next() {
+            let others = match gathered.count() {
+                0 => String::new(),
+                count => format!(" and {count} more"),
+            };
+            session.warn(format_args!("this plan leaves {}{others} in fewer racks than now", first.partition));
+        }
+    }
+
+    /// `estimatedSeconds` is null without a throttle.
+    pub(crate) fn json(&self) -> Value {
+        let share = |it: &Share| json!({"bytes": it.bytes, "replicas": it.replicas, "leaders": it.leaders});
+        let broker = |(id, it): (&i32, &Change)| json!({"nodeId": id, "before": share(&it.before), "after": share(&it.after)});
+        let one = |it: &Move| {
+            let TopicPartition { topic, partition } = &it.partition;
+            json!({"topic": topic, "partition": partition, "replicas": it.from, "newReplicas": it.to, "bytes": it.bytes()})
+        };
+        json!({
+            "bytes": self.bytes(),
+            "estimatedSeconds": self.cost().estimated_seconds(),
+            "brokers": self.brokers.iter().map(broker).collect::<Vec<Value>>(),
+            "moves": self.moves.iter().map(one).collect::<Vec<Value>>(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_busiest_broker_decides_the_time() {
+        let name = |number| TopicPartition::new("t", number);
+        let current = Assignment::from([(name(0), vec![1]), (name(1), vec![1]), (name(2), vec![2, 3]), (name(3), vec![3])]);
+        let proposed = Assignment::from([(name(0), vec![2]), (name(1), vec![3]), (name(2), vec![3, 2])]);
+        let sizes = (0..4).map(|number| (name(number), 10 << 20)).collect();
+        let disks = Disks { sizes, held: (1..=3).map(|id| (id, Vec::new())).collect(), ..Disks::default() };
+        let summary = Summary::of(&current, &proposed, &disks, Some(1 << 20));
+        assert_eq!(summary.line(), "3 partitions to change, 20.00 MiB to copy, about 20 seconds at 1.00 MiB/s a broker");
+        assert_eq!(summary.json()["brokers"][2]["after"], json!({"bytes": 30 << 20, "replicas": 3, "leaders": 3}));
+    }
+}

@@ -1,0 +1,34 @@
+//! Measures how fast topics grow, from their end offsets at the last ticks.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_wire::common::topic_partition::TopicPartition;
+
+/// The number of ticks over which rates are averaged, so that one slow answer does not distort
+/// them.
+const WINDOW: usize = 5;
+
+/// The offsets of partitions at one moment.
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// Measures how fast offsets advance.
+#[derive(Debug, Default)]
+pub struct Meter(VecDeque<(u64, Offsets)>);
+
+impl Meter {
+    /// Adds the offsets of one moment. `at_ms` is in milliseconds of the monotonic clock.
+    pub fn add(&mut self, at_ms: u64, offsets: Offsets) {
+        self.0.push_back((at_ms, offsets));
+        while self.0.len() > WINDOW + 1 {
+            self.0.pop_front();
+        }
+    }
+
+    /// Returns the rate in records per second, or `None` until a partition has two offsets.
+    pub fn per_second(&self) -> Option<f64> {
+        let ((start_ms, before), (end_ms, now)) = (self.0.front()?, self.0.back()?);
+        let seconds = end_ms.saturating_sub(*start_ms) as f64 / 1000.0;
+        let advanced: Vec<i64> = now.iter().filter_map(|(partition, offset)| Some(offset - before.get(partition)?)).collect();
+        (seconds > 0.0 && !advanced.is_empty()).then(|| advanced.iter().sum::<i64>() as f64 / seconds)
+    }
+}

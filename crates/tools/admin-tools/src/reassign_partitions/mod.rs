@@ -1,0 +1,247 @@
+//! `kafka-reassign-partitions` moves partitions to other brokers or directories.
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: flags can describe a plan, which
+//! then moves as little as possible ([`crate::moves::spread`]); the whole plan is checked before
+//! any part of it starts; the tool can follow the moves ([`watch`]); errors go to standard error.
+//! Source: `org.apache.kafka.tools.reassign.ReassignPartitionsCommand`.
+
+mod execute;
+mod generate;
+mod options;
+mod plan;
+mod throttles;
+mod verify;
+mod watch;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::Write;
+use std::time::Duration;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
+use ottla_cli::output::{Cut, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception};
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, PartitionReassignment};
+use ottla_wire::common::topic_partition::TopicPartition;
+use serde_json::{Value, json};
+
+use crate::moves::{self, Assignment, ids};
+use execute::Execution;
+use options::Action;
+use plan::Plan;
+
+pub const TOOL: Tool = Tool { name: "kafka-reassign-partitions", parser: Parser::Jopt, command: options::command, run };
+
+/// The time limit for starting moves between directories.
+const TIMEOUT_MS: u64 = 10_000;
+
+/// A failure that Kafka's tool prints without `Error:` in front.
+#[derive(Debug)]
+struct Terse {
+    text: String,
+    lines: Vec<String>,
+}
+
+impl Terse {
+    fn new(text: impl Into<String>, lines: Vec<String>) -> Terse {
+        Terse { text: text.into(), lines }
+    }
+}
+
+impl fmt::Display for Terse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)?;
+        self.lines.iter().try_for_each(|line| write!(f, "\n{line}"))
+    }
+}
+
+impl std::error::Error for Terse {}
+
+/// Returns the message of an error without the name of its exception.
+fn message(error: &ClientError) -> String {
+    match error {
+        ClientError::Api(error) => error.message().to_owned(),
+        other => other.to_string(),
+    }
+}
+
+/// Prints a line in which Kafka's tool describes its work. It goes to standard output, or with JSON
+/// to standard error.
+fn say(session: &mut Session, line: &str) -> anyhow::Result<()> {
+    match session.format() {
+        Format::Json => session.warn(line),
+        _ => writeln!(session.out, "{line}")?,
+    }
+    Ok(())
+}
+
+/// The options of `--cancel`.
+struct Cancel {
+    preserve_throttles: bool,
+    timeout_ms: u64,
+    is_dry_run: bool,
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let action = options::check(session, options)?;
+    match work(session, options, action) {
+        Err(error) if session.compat() && !is_broken_pipe(&error) => {
+            match error.downcast_ref::<Terse>() {
+                Some(terse) => writeln!(session.out, "{terse}")?,
+                None => writeln!(session.out, "Error: {}", java_exception::message(&error))?,
+            }
+            // This replaces Kafka's stack trace.
+            session.report(&error);
+            Ok(Exit::FAILURE)
+        }
+        other => other,
+    }
+}
+
+fn work(session: &mut Session, options: &Options, action: Action) -> anyhow::Result<Exit> {
+    let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
+    // Only these two actions have the flag in Kafka.
+    if !matches!(action, Action::Execute | Action::Cancel) {
+        session.limit_waits(options.parsed("timeout")?.map(Duration::from_millis));
+    }
+    let preserve_throttles = options.has("preserve-throttles");
+    let execution = Execution {
+        is_additional: options.has("additional"),
+        throttle: moves::rate(options, "throttle")?.unwrap_or(-1),
+        log_dirs_throttle: moves::rate(options, "replica-alter-log-dirs-throttle")?.unwrap_or(-1),
+        timeout_ms,
+        allows_factor_change: !options.has("disallow-replication-factor-change"),
+        is_dry_run: options.has("dry-run"),
+        is_by_flags: options::PLANNING.iter().any(|flag| options.has(flag)),
+    };
+    let watch = watch_interval(options)?;
+    let file = match options.value("reassignment-json-file")? {
+        Some(path) if action != Action::Generate => Some(Plan::read(path, session.compat())?),
+        _ => None,
+    };
+    let request = generate::Request::read(session, options, action)?;
+    let config = connect::admin_config(session, options, None)?;
+    runtime()?.block_on(async {
+        let call = if action == Action::Generate { "listNodes" } else { "listPartitionReassignments" };
+        let admin = connect::admin(session, &config, call).await?;
+        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        if action == Action::List {
+            return list(session, &admin).await;
+        }
+        if action == Action::Generate {
+            return generate::run(session, &admin, &request).await;
+        }
+        let (plan, disks) = match file {
+            Some(plan) => (plan, None),
+            None if action == Action::Execute => {
+                let (_, proposed, disks) = request.proposal(session, &admin).await?;
+                (Plan::of(proposed), Some(disks))
+            }
+            None => (request.as_they_are(session, &admin).await?, None),
+        };
+        match action {
+            Action::Cancel => {
+                let cancel = Cancel { preserve_throttles, timeout_ms, is_dry_run: execution.is_dry_run };
+                verify::cancel(session, &admin, &plan, &cancel).await
+            }
+            Action::Execute => match (execute::run(session, &admin, &plan, &execution, disks).await?, watch) {
+                ((_, true), Some(every)) => followed(session, &admin, &plan, every, false).await,
+                ((exit, _), _) => Ok(exit),
+            },
+            _ => match watch {
+                Some(every) => followed(session, &admin, &plan, every, preserve_throttles).await,
+                None => verify::run(session, &admin, &plan, preserve_throttles).await,
+            },
+        }
+    })
+}
+
+/// Follows the moves until they end, and then verifies them, which removes the throttles.
+async fn followed(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration, preserve_throttles: bool) -> anyhow::Result<Exit> {
+    match watch::follow(session, admin, plan, every).await? {
+        Exit::SUCCESS => verify::run(session, admin, plan, preserve_throttles).await,
+        interrupted => Ok(interrupted),
+    }
+}
+
+/// Shows the progress of these partitions until none of them moves.
+pub(crate) async fn wait_for(session: &mut Session, admin: &Admin, targets: Assignment) -> anyhow::Result<()> {
+    watch::until_done(session, admin, &Plan::of(targets), Duration::from_secs(1)).await
+}
+
+/// Returns the time between two checks, or `None` without `--watch`.
+fn watch_interval(options: &Options) -> Result<Option<Duration>, Usage> {
+    match options.value("watch")? {
+        None => Ok(None),
+        Some("") => Ok(Some(Duration::from_secs(2))),
+        Some(text) => match text.parse::<f64>() {
+            Ok(seconds) if (0.1..=86_400.0).contains(&seconds) => Ok(Some(Duration::from_secs_f64(seconds))),
+            _ => Err(Usage(format!("--watch takes seconds, not '{text}'"))),
+        },
+    }
+}
+
+async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
+    let moving = admin.list_partition_reassignments(None).await.map_err(java_exception::awaited)?;
+    match session.format() {
+        Format::Json => {
+            let row = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
+                let (topic, number) = (&partition.topic, partition.partition);
+                json!({"topic": topic, "partition": number, "replicas": it.replicas, "adding": it.adding_replicas, "removing": it.removing_replicas})
+            };
+            print_json(session, &moving.iter().map(row).collect::<Vec<Value>>())?;
+        }
+        Format::Table if !moving.is_empty() => {
+            let mut table = Table::new([
+                text("TOPIC").cut(Cut::Middle),
+                number("PARTITION").or("PART"),
+                text("REPLICAS"),
+                text("ADDING"),
+                text("REMOVING"),
+            ]);
+            for (partition, it) in &moving {
+                let [replicas, adding, removing] =
+                    [&it.replicas, &it.adding_replicas, &it.removing_replicas].map(|it| TableCell::from(ids(it)));
+                table.row([TableCell::from(&partition.topic), partition.partition.into(), replicas, adding, removing]);
+            }
+            table.print(session)?;
+        }
+        _ => writeln!(session.out, "{}", listed(&moving))?,
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Formats the list as Kafka's tool does.
+fn listed(moving: &BTreeMap<TopicPartition, PartitionReassignment>) -> String {
+    if moving.is_empty() {
+        return "No partition reassignments found.".to_owned();
+    }
+    let part = |name: &str, brokers: &[i32]| if brokers.is_empty() { String::new() } else { format!(" {name}: {}.", ids(brokers)) };
+    let line = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
+        let (adding, removing) = (part("adding", &it.adding_replicas), part("removing", &it.removing_replicas));
+        format!("{partition}: replicas: {}.{adding}{removing}", ids(&it.replicas))
+    };
+    let lines: Vec<String> = moving.iter().map(line).collect();
+    format!("Current partition reassignments:\n{}", lines.join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn moves_are_listed_as_kafka_does() {
+        let it = PartitionReassignment { replicas: vec![1, 2, 3], adding_replicas: vec![3], removing_replicas: vec![1, 2] };
+        let shrinking = PartitionReassignment { replicas: vec![1, 2], adding_replicas: vec![], removing_replicas: vec![2] };
+        let moving = BTreeMap::from([(TopicPartition::new("t", 0), it), (TopicPartition::new("t", 1), shrinking)]);
+        assert_eq!(
+            listed(&moving),
+            "Current partition reassignments:\nt-0: replicas: 1,2,3. adding: 3. removing: 1,2.\nt-1: replicas: 1,2. removing: 2."
+        );
+        assert_eq!(listed(&BTreeMap::new()), "No partition reassignments found.");
+    }
+}

@@ -1,0 +1,215 @@
+//! Plans for the replicas of partitions, in the JSON format that Kafka's tool reads and prints.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_cli::exit::Failure;
+use ottla_client::admin::TopicPartitionReplica;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use serde_json::{Value, json};
+
+use crate::json_file::{self, Node};
+use crate::moves::Assignment;
+
+/// The directories of replicas.
+pub(super) type LogDirs = BTreeMap<TopicPartitionReplica, String>;
+
+/// The word that lets the broker choose the directory.
+const ANY: &str = "any";
+
+/// The brokers and directories that the replicas should have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Plan {
+    /// In the order of the file. A partition may occur twice until [`Plan::checked`] is called.
+    pub(super) partitions: Vec<(TopicPartition, Vec<i32>)>,
+    /// The replicas for which the plan names a directory.
+    pub(super) log_dirs: LogDirs,
+}
+
+pub(super) fn replica(partition: &TopicPartition, broker_id: i32) -> TopicPartitionReplica {
+    TopicPartitionReplica { topic_partition: partition.clone(), broker_id }
+}
+
+/// Returns the items that occur more than once.
+fn duplicates<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    let twice: BTreeSet<T> = items.into_iter().filter(|item| !seen.insert(item.clone())).collect_set();
+    twice.into_iter().collect()
+}
+
+fn joined<T: ToString>(items: &[T], separator: &str) -> String {
+    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
+}
+
+impl Plan {
+    pub(super) fn read(path: &str, is_compat: bool) -> Result<Plan, Failure> {
+        let value = json_file::read_explained(path, is_compat)?;
+        Plan::parse(&Node::root(&value, path, is_compat))
+    }
+
+    fn parse(root: &Node) -> Result<Plan, Failure> {
+        const ROOT: [&str; 2] = ["partitions", "version"];
+        const ENTRY: [&str; 4] = ["topic", "partition", "replicas", "log_dirs"];
+        root.version()?;
+        let mut plan = Plan::default();
+        let partitions = match root.get("partitions", &ROOT)? {
+            Some(partitions) => partitions.items()?,
+            None => Vec::new(),
+        };
+        for entry in partitions {
+            let topic = entry.field("topic", &ENTRY)?.topic()?;
+            let partition = TopicPartition::new(topic, entry.field("partition", &ENTRY)?.integer("Integer")?);
+            let replicas = entry.field("replicas", &ENTRY)?.list()?;
+            let replicas: Vec<i32> = replicas.iter().map(|node| node.integer("Integer")).collect::<Result<_, _>>()?;
+            if let Some(log_dirs) = entry.get("log_dirs", &ENTRY)? {
+                let log_dirs: Vec<String> = log_dirs.list()?.iter().map(Node::text).collect::<Result<_, _>>()?;
+                if log_dirs.len() != replicas.len() {
+                    let (brokers, dirs) = (joined(&replicas, ", "), joined(&log_dirs, ", "));
+                    return Err(entry.refuse(
+                        format!(
+                            "Size of replicas list [{brokers}] is different from size of log dirs list [{dirs}] for partition {partition}"
+                        ),
+                        format_args!(
+                            "{} replicas, but {} log_dirs; write \"any\" where the broker may choose",
+                            replicas.len(),
+                            log_dirs.len()
+                        ),
+                    ));
+                }
+                let chosen = replicas.iter().zip(log_dirs).filter(|(_, log_dir)| log_dir != ANY);
+                plan.log_dirs.extend(chosen.map(|(broker, log_dir)| (replica(&partition, *broker), log_dir)));
+            }
+            plan.partitions.push((partition, replicas));
+        }
+        Ok(plan)
+    }
+
+    /// Returns the partitions, or an error if a partition occurs twice or has two replicas on one
+    /// broker.
+    pub(super) fn checked(&self) -> Result<Assignment, Failure> {
+        if self.partitions.is_empty() {
+            return Err(Failure::new("Partition reassignment list cannot be empty"));
+        }
+        if self.partitions.iter().any(|(_, replicas)| replicas.is_empty()) {
+            return Err(Failure::new("Partition replica list cannot be empty"));
+        }
+        let twice = duplicates(self.partitions.iter().map(|(partition, _)| partition.clone()));
+        if !twice.is_empty() {
+            return Err(Failure::new(format!("Partition reassignment contains duplicate topic partitions: {}", joined(&twice, ","))));
+        }
+        let twice: Vec<String> = self
+            .partitions
+            .iter()
+            .map(|(partition, replicas)| (partition, duplicates(replicas.iter().copied())))
+            .filter(|(_, twice)| !twice.is_empty())
+            .map(|(partition, twice)| format!("{partition} contains multiple entries for {}", joined(&twice, ",")))
+            .collect();
+        if !twice.is_empty() {
+            return Err(Failure::new(format!("Partition replica lists may not contain duplicate entries: {}", joined(&twice, ". "))));
+        }
+        Ok(self.partitions.iter().cloned().collect())
+    }
+
+    /// Returns a plan that lets the brokers choose the directories.
+    pub(super) fn of(assignment: Assignment) -> Plan {
+        Plan { partitions: assignment.into_iter().collect(), log_dirs: LogDirs::new() }
+    }
+}
+
+/// Returns the JSON document for a plan, which [`Plan::read`] can read.
+pub(super) fn document(assignment: &Assignment, log_dirs: &LogDirs) -> Value {
+    let entry = |(partition, replicas): (&TopicPartition, &Vec<i32>)| {
+        let log_dir = |broker: &i32| log_dirs.get(&replica(partition, *broker)).map_or(ANY, String::as_str);
+        let log_dirs: Vec<&str> = replicas.iter().map(log_dir).collect();
+        json!({"topic": partition.topic, "partition": partition.partition, "replicas": replicas, "log_dirs": log_dirs})
+    };
+    json!({"version": 1, "partitions": assignment.iter().map(entry).collect::<Vec<Value>>()})
+}
+
+/// Reads the file of `--topics-to-move-json-file`.
+pub(super) fn read_topics(path: &str, is_compat: bool) -> Result<Vec<String>, Failure> {
+    let value = json_file::read(path, is_compat)?;
+    let root = Node::root(&value, path, is_compat);
+    root.version()?;
+    let topics = match root.get("topics", &["topics", "version"])? {
+        Some(topics) => topics.items()?,
+        None => Vec::new(),
+    };
+    let topics: Vec<String> = topics.iter().map(|topic| topic.field("topic", &["topic"])?.topic()).collect::<Result<_, _>>()?;
+    let twice = duplicates(topics.iter().cloned());
+    match twice.is_empty() {
+        true => Ok(topics),
+        false => Err(Failure::new(format!("List of topics to reassign contains duplicate entries: [{}]", joined(&twice, ", ")))),
+    }
+}
+
+/// Parses a list of brokers, which must not contain duplicates. `name` is the flag.
+pub(super) fn read_brokers(name: &str, text: &str, is_compat: bool) -> Result<Vec<i32>, Failure> {
+    let number = |part: &str| {
+        let part = if is_compat { part } else { part.trim() };
+        part.parse::<i32>().map_err(|_| match is_compat {
+            true => Failure::new(format!("For input string: \"{part}\"")),
+            false => Failure::new(format!("--{name} takes comma-separated broker ids, not '{text}'")),
+        })
+    };
+    let brokers: Vec<i32> = text.trim_end_matches(',').split(',').map(number).collect::<Result<_, _>>()?;
+    let twice = duplicates(brokers.iter().copied());
+    match twice.is_empty() {
+        true => Ok(brokers),
+        false => Err(Failure::new(format!("Broker list contains duplicate entries: [{}]", joined(&twice, ", ")))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str, is_compat: bool) -> Result<Plan, String> {
+        let value = serde_json::from_str(text).unwrap();
+        Plan::parse(&Node::root(&value, "f", is_compat)).map_err(|failure| failure.to_string())
+    }
+
+    #[test]
+    fn what_is_printed_can_be_read() {
+        let text = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any","/d"]}]}"#;
+        let plan = parse(text, false).unwrap();
+        assert_eq!(document(&plan.checked().unwrap(), &plan.log_dirs).to_string(), text);
+        assert_eq!(plan.log_dirs.len(), 1);
+    }
+
+    #[test]
+    fn a_partition_is_there_once_and_on_different_brokers() {
+        let checked = |text: &str| parse(text, false).unwrap().checked().unwrap_err().message;
+        assert_eq!(checked("{}"), "Partition reassignment list cannot be empty");
+        let entry = |replicas: &str| format!(r#"{{"topic":"t","partition":0,"replicas":{replicas}}}"#);
+        assert_eq!(checked(&format!(r#"{{"partitions":[{}]}}"#, entry("[]"))), "Partition replica list cannot be empty");
+        assert_eq!(
+            checked(&format!(r#"{{"partitions":[{0},{0}]}}"#, entry("[1]"))),
+            "Partition reassignment contains duplicate topic partitions: t-0"
+        );
+        assert_eq!(
+            checked(&format!(r#"{{"partitions":[{}]}}"#, entry("[1,2,1]"))),
+            "Partition replica lists may not contain duplicate entries: t-0 contains multiple entries for 1"
+        );
+    }
+
+    #[test]
+    fn each_replica_has_a_directory_or_none_has() {
+        let text = r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1,2],"log_dirs":["any"]}]}"#;
+        assert_eq!(
+            parse(text, true).unwrap_err(),
+            "Size of replicas list [1, 2] is different from size of log dirs list [any] for partition t-0"
+        );
+        assert_eq!(
+            parse(text, false).unwrap_err(),
+            "f: partitions[0]: 2 replicas, but 1 log_dirs; write \"any\" where the broker may choose"
+        );
+    }
+
+    #[test]
+    fn brokers_are_listed_once() {
+        assert_eq!(read_brokers("broker-list", "1, 2", false), Ok(vec![1, 2]));
+        assert_eq!(read_brokers("broker-list", "1,x", true).unwrap_err().message, "For input string: \"x\"");
+        assert_eq!(read_brokers("broker-list", "1,2,1", false).unwrap_err().message, "Broker list contains duplicate entries: [1]");
+    }
+}

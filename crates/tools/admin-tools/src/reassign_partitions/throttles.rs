@@ -1,0 +1,163 @@
+//! Limits the bandwidth of moves. The limits are set when a reassignment starts, and removed when
+//! all moves are complete.
+//!
+//! Source: `ReassignPartitionsCommand.modifyReassignmentThrottle`, `modifyLogDirThrottle`,
+//! `clearAllThrottles`; KIP-73.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_cli::brokers::{Registered, down};
+use ottla_cli::java_exception;
+use ottla_cli::session::Session;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, PartitionReassignment};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+
+use super::say;
+use crate::moves::Assignment;
+
+const LEADER_RATE: &str = "leader.replication.throttled.rate";
+const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+const LOG_DIRS_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
+const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
+
+/// The brokers from which a partition is copied, and those to which it is copied.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Move {
+    sources: BTreeSet<i32>,
+    destinations: BTreeSet<i32>,
+}
+
+/// The moves of each topic's partitions.
+type Moves = BTreeMap<String, BTreeMap<i32, Move>>;
+
+/// Returns the running moves together with the proposed ones. For a partition with both, this
+/// combines the sources of the running move with the proposed destinations.
+fn moves(under_way: &BTreeMap<TopicPartition, PartitionReassignment>, proposed: &Assignment, current: &Assignment) -> Moves {
+    let mut moves = Moves::new();
+    for (partition, reassignment) in under_way {
+        let destinations: BTreeSet<i32> = reassignment.adding_replicas.iter().copied().collect_set();
+        let sources = reassignment.replicas.iter().copied().filter(|broker| !destinations.contains(broker)).collect();
+        moves.entry(partition.topic.clone()).or_default().insert(partition.partition, Move { sources, destinations });
+    }
+    for (partition, replicas) in proposed {
+        let of_topic = moves.entry(partition.topic.clone()).or_default();
+        let sources: BTreeSet<i32> = match of_topic.get(&partition.partition) {
+            Some(under_way) => under_way.sources.clone(),
+            None => current.get(partition).into_iter().flatten().copied().collect(),
+        };
+        let destinations = replicas.iter().copied().filter(|broker| !sources.contains(broker)).collect();
+        of_topic.insert(partition.partition, Move { sources, destinations });
+    }
+    moves
+}
+
+/// Returns `PARTITION:BROKER` for each replica to throttle, sorted as text.
+fn replicas(moves: &BTreeMap<i32, Move>, brokers: impl Fn(&Move) -> &BTreeSet<i32>) -> String {
+    let texts: BTreeSet<String> =
+        moves.iter().flat_map(|(partition, it)| brokers(it).iter().map(move |broker| format!("{partition}:{broker}"))).collect_set();
+    texts.into_iter().collect::<Vec<_>>().join(",")
+}
+
+fn set(name: &str, value: impl ToString) -> AlterConfigOp {
+    AlterConfigOp { name: name.to_owned(), type_: AlterConfigOpType::Set, value: Some(value.to_string()) }
+}
+
+fn delete(name: &str) -> AlterConfigOp {
+    AlterConfigOp { name: name.to_owned(), type_: AlterConfigOpType::Delete, value: None }
+}
+
+fn broker(id: &i32) -> ConfigResource {
+    ConfigResource::new(ConfigResourceType::Broker, id.to_string())
+}
+
+/// Changes configs. Returns the error of the first resource that fails.
+async fn alter(admin: &Admin, changes: BTreeMap<ConfigResource, Vec<AlterConfigOp>>) -> anyhow::Result<()> {
+    let results = admin.incremental_alter_configs(&changes, false).await;
+    results.into_values().collect::<Result<(), ClientError>>().map_err(java_exception::awaited)
+}
+
+/// Limits the traffic between brokers. This also affects moves that are already running.
+pub(super) async fn set_between_brokers(
+    session: &mut Session,
+    admin: &Admin,
+    under_way: &BTreeMap<TopicPartition, PartitionReassignment>,
+    proposed: &Assignment,
+    current: &Assignment,
+    rate: i64,
+) -> anyhow::Result<()> {
+    let moves = moves(under_way, proposed, current);
+    let topic = |(topic, moves): (&String, &BTreeMap<i32, Move>)| {
+        let leaders = set(LEADER_REPLICAS, replicas(moves, |it| &it.sources));
+        let followers = set(FOLLOWER_REPLICAS, replicas(moves, |it| &it.destinations));
+        (ConfigResource::topic(topic), vec![leaders, followers])
+    };
+    let mut brokers: BTreeSet<i32> =
+        moves.values().flat_map(BTreeMap::values).flat_map(|it| it.sources.union(&it.destinations)).copied().collect_set();
+    if !session.compat() {
+        // A broker takes its configs only while it runs. The move away from a dead one must go on.
+        let running = Registered::of(admin).await?.running();
+        for id in brokers.difference(&running) {
+            session.warn(down(*id).advise("it will not be throttled"));
+        }
+        brokers.retain(|id| running.contains(id));
+    }
+    alter(admin, moves.iter().map(topic).collect_map()).await?;
+    let rates = |id: &i32| (broker(id), vec![set(LEADER_RATE, rate), set(FOLLOWER_RATE, rate)]);
+    alter(admin, brokers.iter().map(rates).collect_map()).await?;
+    say(session, &format!("The inter-broker throttle limit was set to {rate} B/s"))
+}
+
+/// Limits the traffic between the directories of these brokers.
+pub(super) async fn set_between_log_dirs(session: &mut Session, admin: &Admin, brokers: &BTreeSet<i32>, rate: i64) -> anyhow::Result<()> {
+    alter(admin, brokers.iter().map(|id| (broker(id), vec![set(LOG_DIRS_RATE, rate)])).collect_map()).await?;
+    say(session, &format!("The replica-alter-dir throttle limit was set to {rate} B/s"))
+}
+
+/// Removes all limits, because it is no longer known which brokers and partitions had some.
+pub(super) async fn clear(session: &mut Session, admin: &Admin, targets: &[(TopicPartition, Vec<i32>)]) -> anyhow::Result<()> {
+    let registered = Registered::of(admin).await.map_err(java_exception::awaited)?;
+    let mut brokers = registered.running();
+    if session.compat() {
+        brokers.extend(targets.iter().flat_map(|(_, replicas)| replicas));
+    } else {
+        for id in registered.down() {
+            session.warn(down(id).advise("if it has a throttle, run --verify again when it is back"));
+        }
+    }
+    let plural = |count: usize| if count == 1 { "" } else { "s" };
+    let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();
+    say(session, &format!("Clearing broker-level throttles on broker{} {}", plural(ids.len()), ids.join(",")))?;
+    let rates = [LEADER_RATE, FOLLOWER_RATE, LOG_DIRS_RATE];
+    alter(admin, brokers.iter().map(|id| (broker(id), rates.map(delete).into())).collect_map()).await?;
+    let topics: BTreeSet<&str> = targets.iter().map(|(partition, _)| partition.topic.as_str()).collect_set();
+    let names: Vec<&str> = topics.iter().copied().collect();
+    say(session, &format!("Clearing topic-level throttles on topic{} {}", plural(names.len()), names.join(",")))?;
+    alter(
+        admin,
+        topics
+            .into_iter()
+            .map(|topic| (ConfigResource::topic(topic), [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(delete).into()))
+            .collect_map(),
+    )
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn throttled_are_the_sources_and_the_new_replicas() {
+        let partition = |number| TopicPartition::new("t", number);
+        let under_way = PartitionReassignment { replicas: vec![1, 2, 3], adding_replicas: vec![3], removing_replicas: vec![1] };
+        let under_way = BTreeMap::from([(partition(0), under_way)]);
+        let proposed = Assignment::from([(partition(0), vec![2, 4]), (partition(10), vec![1, 2])]);
+        let current = Assignment::from([(partition(0), vec![1, 2, 3]), (partition(10), vec![1])]);
+        let moves = moves(&under_way, &proposed, &current);
+        assert_eq!(replicas(&moves["t"], |it| &it.sources), "0:1,0:2,10:1");
+        assert_eq!(replicas(&moves["t"], |it| &it.destinations), "0:4,10:2");
+    }
+}

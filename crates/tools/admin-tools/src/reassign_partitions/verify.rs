@@ -1,0 +1,305 @@
+//! Runs `--verify`, which shows how far the moves of a plan are, and `--cancel`.
+//!
+//! Source: `ReassignPartitionsCommand.verifyAssignment`, `findPartitionReassignmentStates`,
+//! `findLogDirMoveStates`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+
+use ottla_cli::brokers::{Registered, down};
+use ottla_cli::exit::Exit;
+use ottla_cli::java_exception;
+use ottla_cli::output::{Cut, Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, TopicPartitionReplica};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::{Collect, SharedSort};
+use ottla_wire::protocol::error_code::ErrorCode;
+use serde_json::{Value, json};
+
+use super::plan::{LogDirs, Plan};
+use super::{Terse, say, throttles};
+use crate::group_tools::partitions::check_existence;
+use crate::moves::{guard, ids};
+
+/// The current and the planned replicas of a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct State {
+    current: Vec<i32>,
+    target: Vec<i32>,
+    is_moving: bool,
+}
+
+impl State {
+    /// Returns Kafka's sentence.
+    fn text(&self, partition: &TopicPartition) -> String {
+        if self.is_moving {
+            format!("Reassignment of partition {partition} is still in progress.")
+        } else if self.current == self.target {
+            format!("Reassignment of partition {partition} is completed.")
+        } else {
+            let (current, target) = (ids(&self.current), ids(&self.target));
+            format!("There is no active reassignment of partition {partition}, but replica set is {current} rather than {target}.")
+        }
+    }
+
+    fn word(&self) -> (&'static str, Tone) {
+        match self {
+            State { is_moving: true, .. } => ("moving", Tone::Warning),
+            State { current, .. } if current.is_empty() => ("does not exist", Tone::Bad),
+            State { current, target, .. } if current == target => ("completed", Tone::Good),
+            _ => ("not moving", Tone::Bad),
+        }
+    }
+}
+
+/// The current and the planned directory of a replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum LogDirState {
+    /// The broker has the replica in no directory that works.
+    Missing,
+    Active {
+        current: String,
+        target: String,
+        future: String,
+    },
+    Cancelled {
+        current: String,
+        target: String,
+    },
+    Completed,
+}
+
+impl LogDirState {
+    fn is_done(&self) -> bool {
+        matches!(self, LogDirState::Cancelled { .. } | LogDirState::Completed)
+    }
+
+    /// Returns Kafka's sentence.
+    fn text(&self, replica: &TopicPartitionReplica) -> String {
+        let TopicPartitionReplica { topic_partition: partition, broker_id: broker } = replica;
+        match self {
+            LogDirState::Missing => format!(
+                "Partition {partition} is not found in any live log dir on broker {broker}. There is likely an offline log directory on \
+                 the broker."
+            ),
+            LogDirState::Active { target, future, .. } if target == future => {
+                format!("Reassignment of replica {partition}-{broker} is still in progress.")
+            }
+            LogDirState::Active { target, future, .. } => {
+                format!("Partition {partition} on broker {broker} is being moved to log dir {future} instead of {target}.")
+            }
+            LogDirState::Cancelled { current, target } => {
+                format!("Partition {partition} on broker {broker} is not being moved from log dir {current} to {target}.")
+            }
+            LogDirState::Completed => format!("Reassignment of replica {partition}-{broker} completed successfully."),
+        }
+    }
+}
+
+/// Returns the state of each partition, and whether any partition in the cluster is moving.
+async fn states(
+    admin: &Admin,
+    targets: &[(TopicPartition, Vec<i32>)],
+    is_compat: bool,
+) -> anyhow::Result<(BTreeMap<TopicPartition, State>, bool)> {
+    let under_way = admin.list_partition_reassignments(None).await.map_err(java_exception::awaited)?;
+    let topics: BTreeSet<String> = targets
+        .iter()
+        .filter(|(partition, _)| !under_way.contains_key(partition))
+        .map(|(partition, _)| partition.topic.clone())
+        .collect_set();
+    let topics: Vec<String> = topics.into_iter().collect();
+    let mut described = BTreeMap::new();
+    for (topic, description) in admin.describe_topics(&topics).await {
+        match description {
+            Ok(description) => {
+                described.insert(topic, description.partitions);
+            }
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {}
+            Err(error) => return Err(java_exception::awaited(error)),
+        }
+    }
+    let mut states = BTreeMap::new();
+    for (partition, target) in targets {
+        let (current, is_moving) = match under_way.get(partition) {
+            Some(moving) => (moving.replicas.clone(), true),
+            None => {
+                let partitions = described.get(&partition.topic).map(Vec::as_slice).unwrap_or_default();
+                let at = usize::try_from(partition.partition).unwrap_or(usize::MAX);
+                // Kafka's tool fails with this exception if the number is one above the last
+                // partition's.
+                if is_compat && !partitions.is_empty() && at == partitions.len() {
+                    return Err(anyhow::anyhow!("Index {at} out of bounds for length {at}"));
+                }
+                (partitions.get(at).map(|it| it.replicas.clone()).unwrap_or_default(), false)
+            }
+        };
+        states.insert(partition.clone(), State { current, target: target.clone(), is_moving });
+    }
+    Ok((states, !under_way.is_empty()))
+}
+
+/// Returns the state of each replica for which the plan names a directory.
+pub(super) async fn log_dir_states(admin: &Admin, targets: &LogDirs) -> anyhow::Result<BTreeMap<TopicPartitionReplica, LogDirState>> {
+    if targets.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let replicas: Vec<TopicPartitionReplica> = targets.keys().cloned().collect();
+    let mut states = BTreeMap::new();
+    for (replica, info) in admin.describe_replica_log_dirs(&replicas).await {
+        let info = info.map_err(java_exception::awaited)?;
+        let target = targets.get(&replica).cloned().unwrap_or_default();
+        let state = match (info.current_log_dir, info.future_log_dir) {
+            (None, _) => LogDirState::Missing,
+            (Some(current), Some(future)) => LogDirState::Active { current, target, future },
+            (Some(current), None) if current == target => LogDirState::Completed,
+            (Some(current), None) => LogDirState::Cancelled { current, target },
+        };
+        states.insert(replica, state);
+    }
+    Ok(states)
+}
+
+/// Returns the plan's directories on brokers that can be asked. Reports the brokers that are down;
+/// the exit code says whether there were any.
+async fn on_running_brokers(session: &mut Session, admin: &Admin, plan: &Plan) -> anyhow::Result<(LogDirs, Exit)> {
+    let (mut log_dirs, mut exit) = (plan.log_dirs.clone(), Exit::SUCCESS);
+    if !log_dirs.is_empty() && !session.compat() {
+        for id in Registered::of(admin).await?.down() {
+            if log_dirs.keys().any(|replica| replica.broker_id == id) {
+                exit = session.report(&down(id).advise("skipping the moves between its directories").into());
+                log_dirs.retain(|replica, _| replica.broker_id != id);
+            }
+        }
+    }
+    Ok((log_dirs, exit))
+}
+
+pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, preserve_throttles: bool) -> anyhow::Result<Exit> {
+    let (partitions, is_moving) = states(admin, &plan.partitions, session.compat()).await?;
+    if session.format() == Format::Plain {
+        let texts = partitions.iter().map(|(partition, state)| state.text(partition));
+        let lines: Vec<String> = ["Status of partition reassignment:".to_owned()].into_iter().chain(texts).collect();
+        say(session, &lines.join("\n"))?;
+    }
+    let (targets, exit) = on_running_brokers(session, admin, plan).await?;
+    let log_dirs = log_dir_states(admin, &targets).await?;
+    let is_done = !is_moving && exit == Exit::SUCCESS && log_dirs.values().all(LogDirState::is_done);
+    let by_broker = || {
+        let mut states: Vec<_> = log_dirs.iter().collect();
+        states.shared_sort_by(|(a, _), (b, _)| (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition)));
+        states
+    };
+    match session.format() {
+        Format::Plain => {
+            let texts: Vec<String> = by_broker().into_iter().map(|(replica, state)| state.text(replica)).collect();
+            say(session, &texts.join("\n"))?;
+        }
+        Format::Table => {
+            let mut table = Table::new([
+                text("TOPIC").cut(Cut::Middle),
+                number("PARTITION").or("PART"),
+                text("REPLICAS"),
+                text("TARGET"),
+                text("STATE"),
+            ]);
+            for (partition, state) in &partitions {
+                let (word, tone) = state.word();
+                let cells = [ids(&state.current), ids(&state.target)].map(TableCell::from);
+                let [current, target] = cells;
+                table.row([TableCell::from(&partition.topic), partition.partition.into(), current, target, TableCell::toned(word, tone)]);
+            }
+            table.print(session)?;
+            for (replica, state) in by_broker() {
+                say(session, &state.text(replica))?;
+            }
+        }
+        Format::Json => {
+            let row = |(partition, state): (&TopicPartition, &State)| {
+                let (topic, number) = (&partition.topic, partition.partition);
+                json!({"topic": topic, "partition": number, "replicas": state.current, "target": state.target, "state": state.word().0})
+            };
+            let moves = |(replica, state): (&TopicPartitionReplica, &LogDirState)| {
+                let TopicPartitionReplica { topic_partition: partition, broker_id } = replica;
+                let text = state.text(replica);
+                json!({"topic": partition.topic, "partition": partition.partition, "broker": broker_id, "nodeId": broker_id, "done": state.is_done(), "state": text})
+            };
+            let partitions: Vec<Value> = partitions.iter().map(row).collect();
+            let log_dirs: Vec<Value> = by_broker().into_iter().map(moves).collect();
+            print_json(session, &json!({"partitions": partitions, "logDirs": log_dirs, "done": is_done}))?;
+        }
+    }
+    // The throttles must go even if a topic was deleted during its move.
+    let cleared = if is_done && !preserve_throttles { throttles::clear(session, admin, &plan.partitions).await } else { Ok(()) };
+    if !session.compat() {
+        let missing = partitions.into_iter().filter(|(_, state)| state.current.is_empty());
+        check_existence(session, admin, &missing.map(|(partition, _)| partition).collect()).await?;
+    }
+    cleared?;
+    Ok(exit)
+}
+
+/// Runs `--cancel`. Partitions stay on their previous brokers, and replicas in their previous
+/// directories.
+pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, options: &super::Cancel) -> anyhow::Result<Exit> {
+    let partitions: Vec<TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition.clone()).collect();
+    // In the request, an empty list means all partitions.
+    let under_way = match partitions.is_empty() {
+        true => BTreeMap::new(),
+        false => admin.list_partition_reassignments(Some(&partitions)).await.map_err(java_exception::awaited)?,
+    };
+    // Controllers do not describe topics.
+    if !under_way.is_empty() && !session.compat() && !admin.cluster().is_of_controllers() {
+        for placement in guard::placements(admin).await? {
+            if let Some(moving) = under_way.get(&placement.partition) {
+                guard::check_cancel(&placement, &moving.adding_replicas)?;
+            }
+        }
+    }
+    let moving: Vec<TopicPartition> = under_way
+        .into_iter()
+        .filter(|(_, moving)| !moving.adding_replicas.is_empty() || !moving.removing_replicas.is_empty())
+        .map(|(partition, _)| partition)
+        .collect();
+    let names = moving.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    if options.is_dry_run {
+        let what = if moving.is_empty() { "No reassignment".to_owned() } else { format!("The reassignment of {names}") };
+        say(session, &format!("{what} would be cancelled."))?;
+        return Ok(Exit::SUCCESS);
+    }
+    if !moving.is_empty() && !session.confirm(&format!("Stop moving {names}?"), false)? {
+        return Ok(Exit::FAILURE);
+    }
+    if moving.is_empty() {
+        say(session, "None of the specified partition reassignments are active.")?;
+    } else {
+        let results = admin.alter_partition_reassignments(&moving.iter().map(|partition| (partition.clone(), None)).collect_map()).await;
+        let plural = |count: usize| if count == 1 { "" } else { "s" };
+        let failed: Vec<String> = results
+            .iter()
+            .filter_map(|(partition, result)| Some(format!("{partition}: {}", super::message(result.as_ref().err()?))))
+            .collect();
+        if !failed.is_empty() {
+            let text = format!("Error cancelling partition reassignment{} for:", plural(failed.len()));
+            return Err(Terse::new(text, failed).into());
+        }
+        say(session, &format!("Successfully cancelled partition reassignment{} for: {names}", plural(moving.len())))?;
+    }
+    let active = |(replica, state)| match state {
+        LogDirState::Active { current, .. } => Some((replica, current)),
+        _ => None,
+    };
+    let (targets, exit) = on_running_brokers(session, admin, plan).await?;
+    let moving: LogDirs = log_dir_states(admin, &targets).await?.into_iter().filter_map(active).collect_map();
+    if !moving.is_empty() {
+        super::execute::move_log_dirs(session, admin, moving, options.timeout_ms).await?;
+    } else if session.format() == Format::Plain {
+        // Kafka's tool prints its next text on the same line.
+        write!(session.out, "None of the specified partition moves are active.")?;
+    }
+    if !options.preserve_throttles {
+        throttles::clear(session, admin, &plan.partitions).await?;
+    }
+    Ok(exit)
+}

@@ -1,0 +1,108 @@
+//! Implements `--watch`, which follows moves until they end, and shows how much was copied and how
+//! much time is left.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_cli::brokers::Registered;
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, PartitionReassignment, TopicPartitionReplica};
+use ottla_wire::common::topic_partition::TopicPartition;
+
+use super::plan::{self, Plan};
+use super::verify::{LogDirState, log_dir_states};
+use crate::moves::progress::{Copied, Progress};
+
+/// Waits until no partition of the plan is moving. Ctrl-C ends only the watching, and not the
+/// moves.
+pub(super) async fn follow(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<Exit> {
+    let mut signals = Signals::listen()?;
+    let exit = tokio::select! {
+        exit = signals.next() => exit,
+        done = until_done(session, admin, plan, every) => return done.map(|()| Exit::SUCCESS),
+    };
+    session.warn("the moves continue; use --verify --watch to follow them, or --cancel to stop them");
+    Ok(exit)
+}
+
+/// Shows the progress until no partition of the plan is moving.
+pub(super) async fn until_done(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<()> {
+    let mut progress = Progress::of(plan.partitions.len());
+    loop {
+        let (moving, copies) = look(admin, plan).await?;
+        progress.show(session, moving, copies);
+        if moving == 0 {
+            return Ok(());
+        }
+        tokio::time::sleep(every).await;
+    }
+}
+
+/// Returns how many partitions of the plan are moving, and how much of each new replica was copied.
+async fn look(admin: &Admin, plan: &Plan) -> anyhow::Result<(usize, BTreeMap<TopicPartitionReplica, Copied>)> {
+    let partitions: Vec<TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition.clone()).collect();
+    let moving = admin.list_partition_reassignments(Some(&partitions)).await?;
+    let directories = log_dir_states(admin, &plan.log_dirs).await?;
+    let active: Vec<&TopicPartitionReplica> =
+        directories.iter().filter(|(_, state)| matches!(state, LogDirState::Active { .. })).map(|(replica, _)| replica).collect();
+    let mut copies = sizes(admin, &moving).await?;
+    copies.extend(between_directories(admin, &active).await);
+    let others = active.iter().filter(|replica| !moving.contains_key(&replica.topic_partition)).count();
+    Ok((moving.len() + others, copies))
+}
+
+/// Returns how much of each partition is on the brokers to which it moves.
+async fn sizes(
+    admin: &Admin,
+    moving: &BTreeMap<TopicPartition, PartitionReassignment>,
+) -> Result<BTreeMap<TopicPartitionReplica, Copied>, ClientError> {
+    let partitions: Vec<TopicPartition> = moving.keys().cloned().collect();
+    if partitions.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    // To ask a broker that is down would hold up each look until the call times out.
+    let running = Registered::of(admin).await?.running();
+    let brokers: Vec<i32> = running.into_iter().filter(|id| moving.values().any(|it| it.replicas.contains(id))).collect();
+    let mut sizes: BTreeMap<TopicPartitionReplica, u64> = BTreeMap::new();
+    for (broker, directories) in admin.describe_log_dirs(&brokers, Some(&partitions)).await {
+        for directory in directories.unwrap_or_default().into_values() {
+            let whole = directory.replicas.into_iter().filter(|(_, replica)| !replica.is_future);
+            sizes.extend(whole.map(|(partition, replica)| (plan::replica(&partition, broker), replica.size.max(0).unsigned_abs())));
+        }
+    }
+    let size = |partition: &TopicPartition, broker: i32| sizes.get(&plan::replica(partition, broker)).copied().unwrap_or_default();
+    let mut copies = BTreeMap::new();
+    for (partition, it) in moving {
+        let sources = it.replicas.iter().filter(|broker| !it.adding_replicas.contains(broker));
+        let total = sources.map(|broker| size(partition, *broker)).max().unwrap_or_default();
+        let copy = |broker: &i32| (plan::replica(partition, *broker), Copied { done: size(partition, *broker).min(total), total });
+        copies.extend(it.adding_replicas.iter().map(copy));
+    }
+    Ok(copies)
+}
+
+/// Returns how much of each replica is in the directory to which it moves.
+async fn between_directories(admin: &Admin, replicas: &[&TopicPartitionReplica]) -> BTreeMap<TopicPartitionReplica, Copied> {
+    let mut copies: BTreeMap<TopicPartitionReplica, Copied> = BTreeMap::new();
+    let mut brokers: Vec<i32> = replicas.iter().map(|replica| replica.broker_id).collect();
+    brokers.sort_unstable();
+    brokers.dedup();
+    if brokers.is_empty() {
+        return copies;
+    }
+    let partitions: Vec<TopicPartition> = replicas.iter().map(|replica| replica.topic_partition.clone()).collect();
+    for (broker, directories) in admin.describe_log_dirs(&brokers, Some(&partitions)).await {
+        for (partition, replica) in directories.unwrap_or_default().into_values().flat_map(|directory| directory.replicas) {
+            let name = plan::replica(&partition, broker);
+            if replicas.contains(&&name) {
+                let copy = copies.entry(name).or_default();
+                let size = replica.size.max(0).unsigned_abs();
+                if replica.is_future { copy.done = size } else { copy.total = size }
+            }
+        }
+    }
+    copies
+}

@@ -1,0 +1,294 @@
+//! Lends the whole terminal to a command: opens a separate screen, and reads keys without waiting
+//! for Enter. `ottla browse` and `--watch` use it.
+//!
+//! Invariant: the terminal is restored when the [`Screen`] is dropped, before the message of a panic
+//! on any thread, while Ctrl-Z has stopped the process, and while a login's command runs. The caller
+//! listens for the signals that end it, so that it drops the screen then too.
+
+use std::io::{self, IsTerminal, Write};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{MutexGuard, Once};
+use std::time::Duration;
+
+use crossterm::event::{self, KeyEvent};
+use crossterm::{cursor, execute, style, terminal};
+use ottla_cli::exit::Exit;
+use ottla_cli::signals::HUNG_UP;
+use ottla_wire::internal::sync::Mutex;
+use rustix::event::{PollFd, PollFlags};
+use rustix::process::{self, Signal as Number};
+use rustix::termios::{self, InputModes, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Interval, MissedTickBehavior};
+
+/// What happened at the terminal.
+pub enum Event {
+    Key(KeyEvent),
+    Pasted(String),
+    /// The screen may show anything, because it has another size or the process was stopped.
+    Spoiled,
+    /// The command must end with this code.
+    Ended(Exit),
+}
+
+/// The exit codes after a panic, and after SIGQUIT.
+const PANICKED: Exit = Exit(101);
+const QUIT: Exit = Exit(131);
+
+/// The state of the process's terminal.
+enum State {
+    Normal,
+    /// Has the original settings of standard input, if that is a terminal.
+    Lent(Option<Termios>),
+}
+
+static STATE: Mutex<State> = Mutex::new(State::Normal);
+static PANIC: Notify = Notify::const_new();
+/// The number of logins' commands that are running. The terminal is theirs.
+static COMMANDS: AtomicUsize = AtomicUsize::new(0);
+static COMMAND_ENDED: Notify = Notify::const_new();
+/// Locked while a key may be read, which is for [`READ_FOR`] at a time.
+static READING: Mutex<()> = Mutex::new(());
+const READ_FOR: Duration = Duration::from_millis(200);
+
+fn state() -> MutexGuard<'static, State> {
+    STATE.lock()
+}
+
+pub struct Screen {
+    input: mpsc::Receiver<Event>,
+    resizes: Signal,
+    stops: Signal,
+    continues: Signal,
+    quits: Signal,
+    /// Whether the process has been continued, and has not got the terminal back yet.
+    awaits_foreground: bool,
+    looks: Interval,
+}
+
+impl Screen {
+    pub fn open() -> io::Result<Screen> {
+        static HOOK: Once = Once::new();
+        HOOK.call_once(|| {
+            ottla_security::internal::wrap_commands(step_aside);
+            let report = std::panic::take_hook();
+            std::panic::set_hook(Box::new(move |panic| {
+                restore();
+                report(panic);
+                PANIC.notify_one();
+            }));
+        });
+        let (sender, input) = mpsc::channel(64);
+        let mut looks = tokio::time::interval(Duration::from_millis(200));
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // From here on, dropping the screen restores the terminal.
+        let screen = Screen {
+            input,
+            resizes: signal(SignalKind::window_change())?,
+            stops: signal(SignalKind::from_raw(Number::TSTP.as_raw()))?,
+            continues: signal(SignalKind::from_raw(Number::CONT.as_raw()))?,
+            quits: signal(SignalKind::quit())?,
+            awaits_foreground: false,
+            looks,
+        };
+        lend()?;
+        if io::stdin().is_terminal() {
+            // These need threads, because their calls cannot be cancelled. They end with the process.
+            let keys = sender.clone();
+            std::thread::Builder::new().name("keys".to_owned()).spawn(move || read_keys(&keys))?;
+            std::thread::Builder::new().name("hang-up".to_owned()).spawn(move || await_hang_up(&sender))?;
+        }
+        Ok(screen)
+    }
+
+    /// Waits for the next event. The future can be dropped without losing an event.
+    pub async fn event(&mut self) -> Event {
+        loop {
+            tokio::select! {
+                biased;
+                () = PANIC.notified() => return Event::Ended(PANICKED),
+                _ = self.quits.recv() => return Event::Ended(QUIT),
+                _ = self.stops.recv() => stop(),
+                _ = self.continues.recv() => self.awaits_foreground = true,
+                () = COMMAND_ENDED.notified() => self.awaits_foreground = true,
+                _ = self.looks.tick(), if self.awaits_foreground => {
+                    // After `bg` or `kill` the terminal belongs to the shell, whose `fg` sends no
+                    // signal to a job that runs.
+                    self.awaits_foreground = termios::tcgetpgrp(io::stdout()).is_ok_and(|group| group != process::getpgrp());
+                    if !self.awaits_foreground {
+                        return if lend().is_ok() { Event::Spoiled } else { Event::Ended(HUNG_UP) };
+                    }
+                }
+                _ = self.resizes.recv() => return Event::Spoiled,
+                Some(event) = self.input.recv() => return event,
+            }
+        }
+    }
+
+    /// Returns the columns and the rows.
+    pub fn size(&self) -> (u16, u16) {
+        let size = termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_col > 0 && size.ws_row > 0);
+        size.map_or((80, 24), |size| (size.ws_col, size.ws_row))
+    }
+
+    /// Returns whether the screen is shown, which it is not in the background or after a panic.
+    pub(crate) fn is_shown(&self) -> bool {
+        matches!(*state(), State::Lent(_))
+    }
+
+    /// Sends codes that the terminal obeys. The caller must have escaped all text in them.
+    pub fn write(&self, codes: &[u8]) -> io::Result<()> {
+        // The lock keeps a panic on another thread from restoring the terminal in between.
+        let state = state();
+        match *state {
+            State::Lent(_) => io::stdout().write_all(codes).and_then(|()| io::stdout().flush()),
+            State::Normal => Ok(()),
+        }
+    }
+}
+
+impl Drop for Screen {
+    fn drop(&mut self) {
+        restore();
+    }
+}
+
+fn lend() -> io::Result<()> {
+    let mut state = state();
+    if COMMANDS.load(Ordering::SeqCst) > 0 {
+        return Ok(());
+    }
+    if matches!(*state, State::Normal) {
+        *state = State::Lent(io::stdin().is_terminal().then(|| termios::tcgetattr(io::stdin())).transpose()?);
+    }
+    if let State::Lent(Some(original)) = &*state {
+        let mut by_key = original.clone();
+        // ISIG stays on, so Ctrl-C and Ctrl-Z still send signals. Ctrl-S would look like a hang.
+        by_key.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
+        by_key.input_modes.remove(InputModes::IXON);
+        by_key.special_codes[SpecialCodeIndex::VMIN] = 1;
+        by_key.special_codes[SpecialCodeIndex::VTIME] = 0;
+        termios::tcsetattr(io::stdin(), OptionalActions::Now, &by_key)?;
+    }
+    execute!(io::stdout(), event::EnableBracketedPaste, terminal::EnterAlternateScreen, cursor::Hide, terminal::DisableLineWrap)
+}
+
+fn restore() {
+    let mut state = state();
+    let State::Lent(original) = std::mem::replace(&mut *state, State::Normal) else { return };
+    // The terminal may be gone, and then there is nothing to restore.
+    let _ = execute!(io::stdout(), style::ResetColor, event::DisableBracketedPaste);
+    let _ = execute!(io::stdout(), terminal::EnableLineWrap, cursor::Show, terminal::LeaveAlternateScreen);
+    if let Some(original) = original {
+        let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, &original);
+    }
+}
+
+/// Leaves the terminal to a login's command, which may ask for a passphrase. Otherwise the screen
+/// would take some of its letters for keys, and show them.
+fn step_aside(command: &dyn Fn()) {
+    COMMANDS.fetch_add(1, Ordering::SeqCst);
+    drop(READING.lock());
+    let was_shown = matches!(*state(), State::Lent(_));
+    restore();
+    let settings = termios::tcgetattr(io::stdin()).ok().filter(|_| was_shown);
+    if was_shown {
+        let _ = writeln!(io::stdout(), "Running the login's command…");
+    }
+    command();
+    // A command that was ended at its prompt leaves the echo off, and half a passphrase unread.
+    if let Some(settings) = settings {
+        let _ = termios::tcsetattr(io::stdin(), OptionalActions::Flush, &settings);
+    }
+    COMMANDS.fetch_sub(1, Ordering::SeqCst);
+    COMMAND_ENDED.notify_one();
+}
+
+/// Stops the process as Ctrl-Z usually does.
+fn stop() {
+    // In the session's first process group, as under `ssh -t`, no shell could continue the process.
+    if process::getsid(None).is_ok_and(|session| session != process::getpgrp()) {
+        restore();
+        let _ = process::kill_process(process::getpid(), Number::STOP);
+    }
+}
+
+fn read_keys(events: &mpsc::Sender<Event>) {
+    loop {
+        let event = match next_input() {
+            Ok(Some(event::Event::Key(key))) => Event::Key(key),
+            Ok(Some(event::Event::Paste(text))) => Event::Pasted(text),
+            Ok(_) => continue,
+            Err(_) => Event::Ended(HUNG_UP),
+        };
+        if events.blocking_send(event).is_err() {
+            return;
+        }
+    }
+}
+
+/// Returns `None` after a while without input, and reads nothing while a login's command runs.
+fn next_input() -> io::Result<Option<event::Event>> {
+    let reading = READING.lock();
+    if COMMANDS.load(Ordering::SeqCst) > 0 {
+        drop(reading);
+        std::thread::sleep(READ_FOR);
+        return Ok(None);
+    }
+    event::poll(READ_FOR)?.then(event::read).transpose()
+}
+
+/// Ends the command when its terminal is closed, even if no SIGHUP arrives. Crossterm would read the
+/// closed terminal without end.
+fn await_hang_up(events: &mpsc::Sender<Event>) {
+    let input = io::stdin();
+    let mut polled = [PollFd::new(&input, PollFlags::empty())];
+    while rustix::event::poll(&mut polled, None) == Err(rustix::io::Errno::INTR) {}
+    if polled[0].revents().contains(PollFlags::HUP) {
+        let _ = events.blocking_send(Event::Ended(HUNG_UP));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::io::Read;
+    use std::process::Command;
+
+    use rustix::pty;
+
+    use super::*;
+
+    const IN_CHILD: &str = "OTTLA_TEST_ON_TERMINAL";
+
+    /// The test starts itself again on a terminal, because a screen takes that of its process.
+    #[test]
+    fn a_panic_on_another_thread_restores_the_terminal_first_and_ends_the_command() {
+        if std::env::var_os(IN_CHILD).is_some() {
+            return ottla_cli::session::runtime().unwrap().block_on(async {
+                let mut screen = Screen::open().unwrap();
+                std::thread::spawn(|| panic!("on purpose"));
+                assert!(matches!(screen.event().await, Event::Ended(PANICKED)));
+                screen.write(b"too late").unwrap();
+            });
+        }
+        let outside = pty::openpt(pty::OpenptFlags::RDWR | pty::OpenptFlags::NOCTTY).unwrap();
+        pty::grantpt(&outside).and_then(|()| pty::unlockpt(&outside)).unwrap();
+        let name = pty::ptsname(&outside, Vec::new()).unwrap().into_string().unwrap();
+        let inside = || File::options().read(true).write(true).open(&name).unwrap();
+        let test = std::thread::current().name().unwrap().to_owned();
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.args(["--exact", &test, "--nocapture"]).env(IN_CHILD, "1").stdin(inside()).stdout(inside()).stderr(inside());
+        let mut child = command.spawn().unwrap();
+        drop(command);
+        let (mut outside, mut shown) = (File::from(outside), Vec::new());
+        // Linux reports the end as an error.
+        let _ = outside.read_to_end(&mut shown);
+        let shown = String::from_utf8_lossy(&shown);
+        assert!(child.wait().unwrap().success(), "{shown}");
+        let (_, afterwards) = shown.split_once("\x1b[?1049l").expect("the screen was left");
+        assert!(afterwards.contains("on purpose") && !shown.contains("too late"), "{shown}");
+        assert!(termios::tcgetattr(&outside).unwrap().local_modes.contains(LocalModes::ICANON | LocalModes::ECHO));
+    }
+}

@@ -1,0 +1,149 @@
+//! `-daemon`: leaves a server running apart from the terminal, and waits until it is ready.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{Read, Seek, SeekFrom};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{self, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use serde_json::json;
+
+use super::{MARK, Mark};
+use crate::java_class;
+
+/// The longest wait for the server. If it needs more time to load, it continues in the background.
+const PATIENCE: Duration = Duration::from_secs(60);
+const LOOK: Duration = Duration::from_millis(50);
+
+/// A kind of server.
+pub(super) struct Daemon {
+    /// What messages call it.
+    pub(super) noun: &'static str,
+    /// The command of `ottla` that runs it.
+    pub(super) command: &'static str,
+    /// The beginning of the line that it prints when it is ready for clients.
+    pub(super) ready: &'static str,
+    /// The name of the file for its output.
+    pub(super) output: &'static str,
+}
+
+/// A server that was left running.
+pub(super) struct Left {
+    pub(super) process: u32,
+    pub(super) log: PathBuf,
+    pub(super) is_ready: bool,
+}
+
+impl Daemon {
+    /// Becomes the server, or with `-daemon` leaves it running. `arguments` follow its command,
+    /// and `tool` is the name of the tool that starts it.
+    pub(super) fn start(&self, session: &mut Session, tool: &str, options: &Options, arguments: Vec<&str>) -> anyhow::Result<Exit> {
+        let program = ottla_wire::internal::process::program().context("cannot find this program")?;
+        let (mut words, mark) = ([vec![self.command], arguments].concat(), Mark::default());
+        let class = java_class::words(tool, options.stray().first().map(String::as_str));
+        if options.has("daemon") {
+            let Some(left) = self.leave_running(session, &program, &[words, class].concat(), &mark)? else { return Ok(Exit::SUCCESS) };
+            if session.format() == Format::Json {
+                print_json(session, &json!({"process": left.process, "log": left.log.display().to_string(), "ready": left.is_ready}))?;
+            }
+            return Ok(if left.is_ready || session.wait_limit().is_none() { Exit::SUCCESS } else { Exit::FAILURE });
+        }
+        if options.has("output") && session.format() == Format::Json {
+            words.extend(["--log-format", "json"]);
+        }
+        let error = process::Command::new(&program).arg0("ottla").args(words).args(class).env(MARK, mark.text()).exec();
+        Err(error).with_context(|| format!("cannot run the {}", self.noun))
+    }
+
+    /// Returns the file for the output of a server that has no terminal.
+    fn output_file(&self, session: &Session) -> anyhow::Result<PathBuf> {
+        let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let dir = variable("LOG_DIR")
+            .or_else(|| Some(variable("XDG_STATE_HOME")?.join("ottla")))
+            .or_else(|| Some(variable("HOME")?.join(".local/state/ottla")));
+        let dir =
+            dir.ok_or_else(|| Failure::new(format!("cannot find a directory for the {}'s output", self.noun)).advise("set LOG_DIR"))?;
+        fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        Ok(dir.join(self.output))
+    }
+
+    /// Starts the server, and waits until it is ready. Returns `None` if it must not wait.
+    pub(super) fn leave_running(&self, session: &mut Session, program: &Path, words: &[&str], mark: &Mark) -> anyhow::Result<Option<Left>> {
+        let (noun, path) = (self.noun, self.output_file(session)?);
+        let cannot_write = || format!("cannot write {}", path.display());
+        let mut output = OpenOptions::new().create(true).append(true).read(true).open(&path).with_context(cannot_write)?;
+        let start = output.seek(SeekFrom::End(0)).with_context(cannot_write)?;
+        let copy = || output.try_clone().with_context(cannot_write);
+        // nohup makes the server ignore the end of the terminal, and a separate process group protects
+        // it from Ctrl-C.
+        let mut child = if cfg!(target_os = "macos") { nohup_by_shell() } else { process::Command::new("nohup") }
+            .arg(program)
+            .args(words)
+            .env(MARK, mark.text())
+            .stdin(Stdio::null())
+            .stdout(copy()?)
+            .stderr(copy()?)
+            .process_group(0)
+            .spawn()
+            .with_context(|| format!("cannot run nohup, which keeps the {noun} running"))?;
+        if session.compat() {
+            return Ok(None);
+        }
+        let began = Instant::now();
+        loop {
+            let printed = printed_since(&mut output, start).with_context(|| format!("cannot read {}", path.display()))?;
+            if let Some(ready) = printed.lines().find(|line| line.starts_with(self.ready)) {
+                if !session.quiet() {
+                    session.warn(format_args!(
+                        "{}; process {}, its log is {}",
+                        ready.trim_start_matches("ottla "),
+                        child.id(),
+                        path.display()
+                    ));
+                }
+                return Ok(Some(Left { process: child.id(), log: path, is_ready: true }));
+            }
+            if child.try_wait().with_context(|| format!("cannot wait for the {noun}"))?.is_some() {
+                let last = printed.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it printed nothing");
+                let reason = last.strip_prefix(&format!("ottla {}: ", self.command)).unwrap_or(last);
+                return Err(Failure::new(format!("the {noun} has ended: {reason}")).advise(format!("see {}", path.display())).into());
+            }
+            if began.elapsed() >= session.wait_limit().unwrap_or(PATIENCE) {
+                session.warn(format_args!("the {noun}, process {}, is still starting; its log is {}", child.id(), path.display()));
+                return Ok(Some(Left { process: child.id(), log: path, is_ready: false }));
+            }
+            std::thread::sleep(LOOK);
+        }
+    }
+}
+
+/// The `nohup` of macOS also leaves the user's login session, and fails where there is none.
+fn nohup_by_shell() -> process::Command {
+    let mut shell = process::Command::new("/bin/sh");
+    shell.args(["-c", r#"trap '' HUP; exec "$0" "$@""#]);
+    shell
+}
+
+fn printed_since(output: &mut File, start: u64) -> std::io::Result<String> {
+    let mut printed = Vec::new();
+    output.seek(SeekFrom::Start(start))?;
+    output.read_to_end(&mut printed)?;
+    Ok(String::from_utf8_lossy(&printed).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_makes_a_program_ignore_the_hang_up_and_passes_its_words_on() {
+        let output = nohup_by_shell().args(["sh", "-c", r#"kill -HUP $$; printf '<%s>' "$@""#, "sh", "a b", "$c"]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "<a b><$c>");
+    }
+}

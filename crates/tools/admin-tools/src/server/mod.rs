@@ -1,0 +1,45 @@
+//! `kafka-server-start` and `kafka-server-stop`, which exist so that scripts and service files for
+//! Kafka continue to work.
+//!
+//! The broker itself is `ottla serve`, and `kafka-server-start` becomes that process. It sets a
+//! mark in the process's environment, by which `kafka-server-stop` finds the broker. The mark
+//! disappears together with the process, so it can never be stale.
+//!
+//! Invariant: `kafka-server-stop` sends signals only to processes with the mark. Source:
+//! `bin/kafka-server-start.sh`, `bin/kafka-server-stop.sh`, `kafka.Kafka`; KIP-979.
+
+mod connect;
+mod daemon;
+mod processes;
+mod registry;
+mod sql;
+mod start;
+mod stop;
+
+pub use connect::{DISTRIBUTED, INTERNAL_TOPICS, MIRROR_MAKER, STANDALONE};
+pub use registry::{START as REGISTRY_START, STOP as REGISTRY_STOP};
+pub use sql::{KSQL, KSQL_START, KSQL_STOP, KSQL_TEST_RUNNER, RUN_KSQL_TEST};
+pub use start::TOOL as START;
+pub use stop::TOOL as STOP;
+
+/// The variable that marks a broker. Its value is a [`Mark`].
+const MARK: &str = "OTTLA_SERVER_START";
+
+/// Identifies the node that a marked process runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Mark {
+    node_id: String,
+    /// The roles as in `process.roles`.
+    roles: Vec<String>,
+}
+
+impl Mark {
+    fn text(&self) -> String {
+        format!("{}:{}", self.node_id, self.roles.join(","))
+    }
+
+    fn parse(text: &str) -> Mark {
+        let (node_id, roles) = text.split_once(':').unwrap_or((text, ""));
+        Mark { node_id: node_id.to_owned(), roles: roles.split(',').map(str::to_owned).collect() }
+    }
+}

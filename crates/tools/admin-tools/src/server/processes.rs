@@ -1,0 +1,108 @@
+//! Finds the processes that have the mark: in `/proc`, or with `ps` on a system without it.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use ottla_cli::exit::Failure;
+use rustix::process::Pid;
+
+use super::{MARK, Mark};
+
+/// Returns the marked processes of a command of `ottla` that this user may see. The command counts
+/// because programs that a server starts inherit its mark.
+pub(super) fn running(command: &str) -> anyhow::Result<Vec<(Pid, Mark)>> {
+    if let Ok(processes) = fs::read_dir("/proc") {
+        return Ok(processes.filter_map(|entry| marked(&entry.ok()?, command)).collect());
+    }
+    listed_by_ps(command).ok_or_else(|| {
+        let failure = Failure::new("cannot list processes on this system");
+        failure.advise("stop the broker by its process id instead").into()
+    })
+}
+
+fn marked(entry: &fs::DirEntry, command: &str) -> Option<(Pid, Mark)> {
+    let process = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+    let words = fs::read(entry.path().join("cmdline")).ok()?;
+    let is_server = words.split(|byte| *byte == 0).nth(1) == Some(command.as_bytes());
+    let environment = fs::read(entry.path().join("environ")).ok()?;
+    let value = environment.split(|byte| *byte == 0).find_map(|variable| variable.strip_prefix(MARK.as_bytes())?.strip_prefix(b"="))?;
+    is_server.then(|| (process, Mark::parse(&String::from_utf8_lossy(value))))
+}
+
+/// Returns `None` if `ps` fails. It prints arguments and variables in one line, so only a second
+/// call shows where the arguments end.
+fn listed_by_ps(command: &str) -> Option<Vec<(Pid, Mark)>> {
+    let all = ps(&["axww", "-o", "pid=", "-o", "command="]).filter(|all| !all.is_empty())?;
+    let mut found = Vec::new();
+    for (id, words) in all.lines().filter_map(|line| line.trim().split_once(' ')) {
+        let words = words.trim_start();
+        let Some(process) = id.parse().ok().and_then(Pid::from_raw).filter(|_| is_first_argument(command, words)) else { continue };
+        let with_variables = ps(&["eww", "-o", "command=", "-p", id])?;
+        let variables = with_variables.trim().strip_prefix(words).unwrap_or_default();
+        let value = variables.split(' ').find_map(|variable| variable.strip_prefix(MARK)?.strip_prefix('='));
+        found.extend(value.map(|value| (process, Mark::parse(value))));
+    }
+    Some(found)
+}
+
+/// For a process that has ended, `ps` fails without a message, and the result is empty.
+fn ps(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("ps").args(arguments).output().ok()?;
+    let has_answered = output.status.success() || (output.status.code() == Some(1) && output.stderr.is_empty());
+    has_answered.then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Returns whether `command` follows the program in a line of `ps`. A path may have spaces.
+fn is_first_argument(command: &str, words: &str) -> bool {
+    words.match_indices(' ').any(|(at, _)| {
+        let (program, arguments) = (&words[..at], &words[at + 1..]);
+        arguments.split(' ').next() == Some(command) && (!program.contains(' ') || Path::new(program).is_file())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::process::{Child, Stdio};
+
+    use super::*;
+
+    const IN_CHILD: &str = "OTTLA_TEST_IS_LISTED";
+
+    /// The servers are this program again, because macOS hides the variables of its own programs. The
+    /// test harness takes their command for one more filter.
+    #[test]
+    fn ps_finds_only_marked_processes_of_the_command() {
+        if std::env::var_os(IN_CHILD).is_some() {
+            writeln!(std::io::stdout(), "running").unwrap();
+            return drop(std::io::read_to_string(std::io::stdin()));
+        }
+        if Command::new("ps").output().is_err() {
+            return writeln!(std::io::stderr(), "skipped: ps is not installed").unwrap();
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let (program, command) = (dir.path().join("with a space"), format!("serve-{}", std::process::id()));
+        std::os::unix::fs::symlink(std::env::current_exe().unwrap(), &program).unwrap();
+        let start = |words: &[&str], mark: Option<&str>| {
+            let mut server = Command::new(&program);
+            server.args(words).args(["--exact", std::thread::current().name().unwrap()]).env(IN_CHILD, "1").env_remove(MARK);
+            let mut server = server.envs(mark.map(|mark| (MARK, mark))).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+            assert!(BufReader::new(server.stdout.as_mut().unwrap()).lines().any(|line| line.unwrap().ends_with("running")));
+            server
+        };
+        let servers: [Child; 4] = [
+            start(&[&command], Some("7:broker,controller")),
+            start(&[&command], None),
+            start(&[&command, &format!("{MARK}=8:broker")], None),
+            start(&["service", &command], Some("9:broker")),
+        ];
+        let expected = vec![(Pid::from_child(&servers[0]), Mark::parse("7:broker,controller"))];
+        assert_eq!(listed_by_ps(&command), Some(expected.clone()));
+        assert_eq!(running(&command).unwrap(), expected);
+        for mut server in servers {
+            server.wait().unwrap();
+        }
+        assert_eq!(listed_by_ps(&command), Some(Vec::new()));
+    }
+}

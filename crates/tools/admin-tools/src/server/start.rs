@@ -1,0 +1,97 @@
+//! `kafka-server-start` runs a broker with a properties file, either in the foreground or with
+//! `-daemon` in the background.
+//!
+//! Beyond Kafka's script: `-daemon` returns when the broker is ready for clients, and fails if the
+//! broker does not start.
+
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process;
+
+use anyhow::Context;
+use clap::{Arg, Command};
+use ottla_cli::args::{self, Options, flag, value};
+use ottla_cli::connect;
+use ottla_cli::exit::Exit;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use serde_json::json;
+
+use super::daemon::Daemon;
+use super::{MARK, Mark};
+use crate::java_class;
+
+pub const TOOL: Tool = Tool { name: "kafka-server-start", parser: Parser::Jopt, command, run };
+
+const BROKER: Daemon = Daemon { noun: "broker", command: "serve", ready: "ottla ready on ", output: "kafkaServer.out" };
+
+fn command() -> Command {
+    let command = args::command("kafka-server-start", "Run a broker or controller with a properties file")
+        .args([
+            Arg::new("file").value_name("FILE").value_hint(clap::ValueHint::FilePath).help("Path to server.properties"),
+            value("override", "NAME=VALUE", "Override a property from the file. May be repeated"),
+            flag("daemon", "Run in the background, and return when ready").long_help(
+                "Run in the background, and return when ready. Output goes to kafkaServer.out in $LOG_DIR, or else in \
+                 $XDG_STATE_HOME/ottla (usually ~/.local/state/ottla)",
+            ),
+            args::wait_limit("With -daemon: startup timeout [default: 60000]"),
+        ])
+        .after_help(
+            "Examples:\n  \
+             kafka-server-start server.properties --override log.dirs=/var/lib/kafka\n  \
+             kafka-server-start -daemon server.properties",
+        );
+    args::with_general_args(command)
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let Some((file, rest)) = options.stray().split_first() else {
+        return Err(options.mistake("USAGE: server.properties [--override property=value]*", "specify the node's properties file").into());
+    };
+    if !rest.is_empty() {
+        let rest = rest.join(",");
+        return Err(options.mistake(format!("Found non argument parameters: {rest}"), format!("unexpected argument '{rest}'")).into());
+    }
+    let overrides = options.values("override");
+    if let Some(text) = overrides.iter().find(|text| text.split_once('=').is_none_or(|(name, _)| name.trim().is_empty())) {
+        return Err(options
+            .mistake(format!("Invalid command line properties: {text}"), format!("--override takes NAME=VALUE, not '{text}'"))
+            .into());
+    }
+    let mut properties = connect::read_properties(file)?;
+    properties
+        .extend(overrides.iter().filter_map(|text| text.split_once('=')).map(|(name, value)| (name.trim().to_owned(), value.to_owned())));
+    let property = |names: [&str; 2]| names.iter().find_map(|name| properties.get(*name)).map_or("", |value| value.trim());
+    let roles = match property(["process.roles", ""]) {
+        // A node without configured roles has both.
+        "" => "broker,controller",
+        roles => roles,
+    };
+    let mark = Mark {
+        node_id: property(["node.id", "broker.id"]).to_owned(),
+        roles: roles.split(',').map(|role| role.trim().to_owned()).collect(),
+    };
+    let program = ottla_wire::internal::process::program().context("cannot find this program")?;
+    let mut words = vec!["serve", "--config", file.as_str()];
+    words.extend(overrides.iter().flat_map(|text| ["--override", *text]));
+    let class = java_class::words(TOOL.name, Some(file.as_str()));
+    if options.has("daemon") {
+        let left = BROKER.leave_running(session, &program, &[words, class].concat(), &mark)?;
+        return left.map_or(Ok(Exit::SUCCESS), |left| started(session, &mark, left.process, &left.log, left.is_ready));
+    }
+    if options.has("output") && session.format() == Format::Json {
+        words.extend(["--log-format", "json"]);
+    }
+    let error = process::Command::new(&program).arg0("ottla").args(words).args(class).env(MARK, mark.text()).exec();
+    Err(error).context("cannot run the broker")
+}
+
+/// Ends a call that leaves a node running.
+fn started(session: &mut Session, mark: &Mark, process: u32, log: &Path, is_ready: bool) -> anyhow::Result<Exit> {
+    if session.format() == Format::Json {
+        let (node_id, log) = (mark.node_id.parse::<i32>().ok(), log.display().to_string());
+        print_json(session, &json!({"nodeId": node_id, "process": process, "log": log, "ready": is_ready}))?;
+    }
+    Ok(if is_ready || session.wait_limit().is_none() { Exit::SUCCESS } else { Exit::FAILURE })
+}

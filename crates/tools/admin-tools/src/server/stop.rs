@@ -1,0 +1,124 @@
+//! `kafka-server-stop` stops the brokers that `kafka-server-start` runs: all of them, or those with
+//! a node id or role.
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use clap::Command;
+use ottla_cli::args::{self, Options, value};
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::tool::{Parser, Tool};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use super::Mark;
+use super::daemon::Daemon;
+use super::processes::running;
+
+pub const TOOL: Tool = Tool { name: "kafka-server-stop", parser: Parser::Jopt, command, run };
+
+const LOOK: Duration = Duration::from_millis(50);
+
+static SIGNALS: [(&str, Signal); 5] =
+    [("TERM", Signal::TERM), ("INT", Signal::INT), ("HUP", Signal::HUP), ("QUIT", Signal::QUIT), ("KILL", Signal::KILL)];
+
+fn command() -> Command {
+    let command = args::command("kafka-server-stop", "Stop brokers and controllers started by kafka-server-start")
+        .args([
+            value("node-id", "ID", "Stop only the node with this ID. Takes precedence over --process-role"),
+            value("process-role", "ROLE", "Stop only nodes with this role: broker or controller"),
+            args::wait_limit("Time to wait for shutdown [default: do not wait]"),
+        ])
+        .after_help("Set the SIGNAL environment variable to send a different signal.");
+    args::with_general_args(command)
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let (node_id, role) = (options.value("node-id")?, options.value("process-role")?);
+    let name = session.variable("SIGNAL").filter(|name| !name.is_empty()).unwrap_or("TERM").trim_start_matches("SIG").to_owned();
+    let signal = SIGNALS.iter().find(|(known, signal)| *known == name || signal.as_raw().to_string() == name);
+    let Some((_, signal)) = signal else {
+        let known = args::listed(SIGNALS.iter().map(|(name, _)| *name), "or");
+        return Err(Usage(format!("SIGNAL is '{name}'; it takes {known}")).into());
+    };
+    let is_meant = |mark: &Mark| match (node_id, role) {
+        (Some(id), _) => mark.node_id == id,
+        (None, Some(role)) => mark.roles.iter().any(|it| it == role),
+        (None, None) => true,
+    };
+    let mut running = running("serve")?;
+    running.retain(|(_, mark)| is_meant(mark));
+    if session.format() == Format::Json {
+        let node = |(process, mark): &(Pid, Mark)| json!({"nodeId": mark.node_id.parse::<i32>().ok(), "process": process.as_raw_nonzero()});
+        print_json(session, &running.iter().map(node).collect::<Vec<Value>>())?;
+        if running.is_empty() {
+            return Err(Failure::new("No kafka server to stop").into());
+        }
+    }
+    if running.is_empty() {
+        // Scripts look for this text on standard output.
+        writeln!(session.out, "No kafka server to stop")?;
+        return Ok(Exit::FAILURE);
+    }
+    let mut exit = Exit::SUCCESS;
+    for (process, mark) in &running {
+        match kill_process(*process, *signal) {
+            Ok(()) if session.terminals.stdout && !session.quiet() => {
+                session.warn(format_args!("node {} (process {}) is stopping", mark.node_id, process.as_raw_nonzero()));
+            }
+            // The process has ended by itself.
+            Ok(()) | Err(Errno::SRCH) => {}
+            Err(error) => {
+                session.warn(format_args!("cannot stop node {} (process {}): {error}", mark.node_id, process.as_raw_nonzero()));
+                exit = Exit::FAILURE;
+            }
+        }
+    }
+    if let Some(limit) = session.wait_limit() {
+        wait_for_the_end(&running, limit)?;
+    }
+    Ok(exit)
+}
+
+/// Returns an error if one of these nodes still runs after the time limit.
+fn wait_for_the_end(stopping: &[(Pid, Mark)], limit: Duration) -> anyhow::Result<()> {
+    let began = Instant::now();
+    while let Some((process, mark)) = running("serve")?.into_iter().find(|(process, _)| stopping.iter().any(|(it, _)| it == process)) {
+        if began.elapsed() >= limit {
+            let failure = Failure::new(format!("node {} (process {}) has not exited yet", mark.node_id, process.as_raw_nonzero()));
+            return Err(failure.advise("check its log for the cause").into());
+        }
+        std::thread::sleep(LOOK);
+    }
+    Ok(())
+}
+
+/// Stops the servers of one kind that the tool `starter` has started, and waits until they have ended.
+pub(super) fn stop_all(session: &mut Session, kind: &Daemon, starter: &str) -> anyhow::Result<Exit> {
+    const SERVICE_PATIENCE: Duration = Duration::from_secs(20);
+    let (noun, stopping) = (kind.noun, running(kind.command)?);
+    if session.format() == Format::Json {
+        print_json(session, &stopping.iter().map(|(process, _)| json!({"process": process.as_raw_nonzero()})).collect::<Vec<Value>>())?;
+    }
+    if stopping.is_empty() {
+        return Err(Failure::new(format!("no {noun} started by {starter} is running")).into());
+    }
+    for (process, _) in &stopping {
+        match kill_process(*process, Signal::TERM) {
+            Ok(()) | Err(Errno::SRCH) => {}
+            Err(error) => return Err(Failure::new(format!("cannot stop process {}: {error}", process.as_raw_nonzero())).into()),
+        }
+    }
+    let began = Instant::now();
+    while let Some((process, _)) = running(kind.command)?.into_iter().find(|it| stopping.contains(it)) {
+        if began.elapsed() >= session.wait_limit().unwrap_or(SERVICE_PATIENCE) {
+            let failure = Failure::new(format!("the {noun} (process {}) has not exited yet", process.as_raw_nonzero()));
+            return Err(failure.advise("check its log for the cause").into());
+        }
+        std::thread::sleep(LOOK);
+    }
+    Ok(Exit::SUCCESS)
+}

@@ -1,0 +1,128 @@
+//! Runs `--describe`, which shows the offsets, the members or the states of share groups.
+//!
+//! Source: `ShareGroupService.describeGroups`.
+
+use std::io::Write;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::Exit;
+use ottla_cli::java_exception;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, GroupState, ShareGroupDescription};
+use ottla_wire::internal::Collect;
+
+use super::rows::{self, Group, GroupOffsets, Member, PartitionOffset};
+use crate::group_tools::lag::Lag;
+use crate::group_tools::{Kind, described, group_ids};
+
+pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+    let ids = group_ids(session, options, admin, Kind::Share).await?;
+    let verbose = options.has("verbose");
+    let results = session.with_progress("Describing groups", admin.describe_share_groups(&ids)).await;
+    let (groups, exit) = described(session, admin, Kind::Share, results).await?;
+    if options.has("members") || options.has("state") {
+        let groups: Vec<Group> = groups.into_iter().map(group).collect();
+        print_groups(session, &groups, options.has("members"), verbose)?;
+    } else {
+        let groups = session.with_progress("Reading offsets", offsets(admin, &groups)).await?;
+        print_offsets(session, &groups, verbose)?;
+    }
+    Ok(exit)
+}
+
+fn group(group: ShareGroupDescription) -> Group {
+    let members = group.members.into_iter().map(|member| Member {
+        consumer_id: member.member_id,
+        host: member.host,
+        client_id: member.client_id,
+        member_epoch: member.member_epoch,
+        assignment: member.assignment.into_iter().collect(),
+    });
+    Group {
+        members: members.collect(),
+        group: group.group_id,
+        state: group.state.to_string(),
+        coordinator: format!("{}:{}", group.coordinator.host, group.coordinator.port),
+        coordinator_id: group.coordinator.id,
+        group_epoch: group.group_epoch,
+        assignment_epoch: group.target_assignment_epoch,
+    }
+}
+
+async fn offsets(admin: &Admin, groups: &[ShareGroupDescription]) -> anyhow::Result<Vec<GroupOffsets>> {
+    let wanted = groups.iter().map(|group| (group.group_id.clone(), None)).collect_map();
+    let mut listed = admin.list_share_group_offsets(&wanted).await;
+    let mut all = Vec::new();
+    for group in groups {
+        let offsets = listed.remove(&group.group_id).unwrap_or_else(|| Ok(Default::default())).map_err(java_exception::thrown)?;
+        let mut partitions = Vec::new();
+        for (partition, offset) in offsets {
+            // Kafka's client also skips partitions that cannot be described.
+            let Ok(offset) = offset else { continue };
+            partitions.push(PartitionOffset {
+                topic: partition.topic,
+                partition: partition.partition,
+                leader_epoch: offset.and_then(|offset| offset.leader_epoch),
+                start_offset: offset.map(|offset| offset.start_offset),
+                lag: offset.and_then(|offset| offset.lag),
+            });
+        }
+        let total_lag = Lag::sum(partitions.iter().map(|it| it.lag)).total;
+        all.push(GroupOffsets { group: group.group_id.clone(), state: group.state.to_string(), total_lag, partitions });
+    }
+    Ok(all)
+}
+
+fn print_offsets(session: &mut Session, groups: &[GroupOffsets], verbose: bool) -> anyhow::Result<()> {
+    match session.format() {
+        Format::Json => print_json(session, &groups)?,
+        Format::Table => {
+            for (at, group) in groups.iter().enumerate() {
+                let gap = if at > 0 { "\n" } else { "" };
+                let table = rows::offsets_table(group, session.width(), session.color());
+                write!(session.out, "{gap}{table}")?;
+            }
+        }
+        Format::Plain => {
+            for group in groups {
+                if group.partitions.is_empty() {
+                    writeln!(session.out, "\nShare group '{}' has no offset information.", group.group)?;
+                } else {
+                    session.out.write_all(rows::offsets_plain(group, verbose).as_bytes())?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Prints either the members or the states of groups.
+fn print_groups(session: &mut Session, groups: &[Group], members: bool, verbose: bool) -> anyhow::Result<()> {
+    match session.format() {
+        Format::Json => print_json(session, &groups)?,
+        Format::Table if members => rows::members_table(groups).print(session)?,
+        Format::Table => rows::state_table(groups).print(session)?,
+        Format::Plain => {
+            for group in groups {
+                let state = GroupState::parse(&group.state);
+                if state == GroupState::Dead {
+                    writeln!(session.out, "\nError: Share group '{}' does not exist.", group.group)?;
+                } else if state == GroupState::Empty {
+                    let comment = format!("Share group '{}' has no active members.", group.group);
+                    if session.prints_kafkas_notices() {
+                        writeln!(session.err, "\n{comment}")?;
+                    } else if !session.quiet() {
+                        session.warn(comment);
+                    }
+                }
+                if !members {
+                    session.out.write_all(rows::state_plain(group, verbose).as_bytes())?;
+                } else if state != GroupState::Dead && !group.members.is_empty() {
+                    session.out.write_all(rows::members_plain(group, verbose).as_bytes())?;
+                }
+            }
+        }
+    }
+    Ok(())
+}

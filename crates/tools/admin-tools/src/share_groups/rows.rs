@@ -1,0 +1,290 @@
+//! The data that `kafka-share-groups` shows about groups, and its formats: Kafka's padded columns,
+//! tables and JSON.
+//!
+//! Source: `ShareGroupService.printOffsets`, `printStates`, `printMembers`.
+
+use ottla_cli::output::{Cut, Table, TableCell, Tone, number, or_missing, pad, text, widest};
+use ottla_wire::common::topic_partition::TopicPartition;
+use serde::Serialize;
+
+use crate::group_tools::assignment::{as_names, assignment_text};
+use crate::group_tools::lag::{Lag, heading, lag_tone};
+use crate::group_tools::list::state_tone;
+
+/// The position of a group in a partition.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct PartitionOffset {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) leader_epoch: Option<i32>,
+    /// `None` if the group has not started to read.
+    pub(super) start_offset: Option<i64>,
+    pub(super) lag: Option<i64>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct GroupOffsets {
+    pub(super) group: String,
+    pub(super) state: String,
+    pub(super) total_lag: Option<i64>,
+    /// Sorted by topic and partition.
+    pub(super) partitions: Vec<PartitionOffset>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Member {
+    pub(super) consumer_id: String,
+    pub(super) host: String,
+    pub(super) client_id: String,
+    pub(super) member_epoch: i32,
+    #[serde(serialize_with = "as_names")]
+    pub(super) assignment: Vec<TopicPartition>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Group {
+    pub(super) group: String,
+    pub(super) state: String,
+    /// The address as `host:port`.
+    pub(super) coordinator: String,
+    pub(super) coordinator_id: i32,
+    pub(super) group_epoch: i32,
+    pub(super) assignment_epoch: i32,
+    pub(super) members: Vec<Member>,
+}
+
+/// Formats a line of columns without the hidden ones. A line break precedes the line, as in Kafka's
+/// tool.
+fn line<const N: usize>(cells: [(&str, usize, bool); N]) -> String {
+    let shown: Vec<(&str, usize)> = cells.into_iter().filter(|(_, _, shown)| *shown).map(|(cell, width, _)| (cell, width)).collect();
+    format!("\n{}", pad(&shown))
+}
+
+/// Formats a group's offsets as Kafka's tool does.
+pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
+    let group_width = widest([group.group.as_str()], 15);
+    let topic_width = widest(group.partitions.iter().map(|row| row.topic.as_str()), 15);
+    let columns = |[group, topic, partition, epoch, offset, lag]: [&str; 6]| {
+        line([
+            (group, group_width, true),
+            (topic, topic_width, true),
+            (partition, 10, true),
+            (epoch, 13, verbose),
+            (offset, 13, true),
+            (lag, 0, true),
+        ])
+    };
+    let mut lines = columns(["GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "START-OFFSET", "LAG"]);
+    for row in &group.partitions {
+        lines += &columns([
+            &group.group,
+            &row.topic,
+            &row.partition.to_string(),
+            &or_missing(&row.leader_epoch),
+            &or_missing(&row.start_offset),
+            &or_missing(&row.lag),
+        ]);
+    }
+    lines + "\n"
+}
+
+/// Formats one group as a heading with totals and a table.
+pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: bool) -> String {
+    let lag = Lag::sum(group.partitions.iter().map(|row| row.lag));
+    let says = match lag.total {
+        _ if group.partitions.is_empty() => "nothing read yet".to_owned(),
+        None => "lag unknown".to_owned(),
+        Some(_) => format!("lag {}", lag.text()),
+    };
+    let heading = heading(&group.group, &format!("{}, {says}", group.state), width, color);
+    if group.partitions.is_empty() {
+        return format!("{heading}\n");
+    }
+    let mut table =
+        Table::new([text("TOPIC").cut(Cut::Middle), number("PARTITION").or("PART"), number("START-OFFSET").or("START"), number("LAG")]);
+    for row in &group.partitions {
+        let lag = TableCell::toned(or_missing(&row.lag), lag_tone(row.lag));
+        table.row([TableCell::from(&row.topic), row.partition.into(), or_missing(&row.start_offset).into(), lag]);
+    }
+    if group.partitions.len() > 1 {
+        let total = TableCell::toned(lag.text(), lag_tone(lag.total));
+        table.row([TableCell::toned("TOTAL", Tone::Quiet), "".into(), "".into(), total]);
+    }
+    format!("{heading}\n{}", table.render(width, color))
+}
+
+/// Formats a group's state as Kafka's tool does.
+pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
+    let coordinator = format!("{}  ({})", group.coordinator, group.coordinator_id);
+    let columns = |[id, coordinator, state, epoch, assignment_epoch, members]: [&str; 6]| {
+        line([
+            (id, widest([group.group.as_str()], 15), true),
+            (coordinator, widest([coordinator], 25), true),
+            (state, 15, true),
+            (epoch, 12, verbose),
+            (assignment_epoch, 17, verbose),
+            (members, 0, true),
+        ])
+    };
+    // The heading is as wide as the value below it.
+    let width = widest([coordinator.as_str()], 25);
+    let heading = format!("{:<width$}", "COORDINATOR (ID)");
+    let mut lines = columns(["GROUP", &heading, "STATE", "GROUP-EPOCH", "ASSIGNMENT-EPOCH", "#MEMBERS"]);
+    lines += &columns([
+        &group.group,
+        &coordinator,
+        &group.state,
+        &group.group_epoch.to_string(),
+        &group.assignment_epoch.to_string(),
+        &group.members.len().to_string(),
+    ]);
+    lines + "\n"
+}
+
+pub(super) fn state_table(groups: &[Group]) -> Table {
+    let mut table = Table::new([text("GROUP").cut(Cut::Middle), text("COORDINATOR").optional(), text("STATE"), number("MEMBERS")]);
+    for group in groups {
+        table.row([
+            TableCell::from(&group.group),
+            format!("{} ({})", group.coordinator, group.coordinator_id).into(),
+            TableCell::toned(&group.state, state_tone(&group.state)),
+            group.members.len().into(),
+        ]);
+    }
+    table
+}
+
+/// Formats a group's members as Kafka's tool does.
+pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
+    let members = &group.members;
+    let group_width = widest([group.group.as_str()], 15);
+    let id_width = widest(members.iter().map(|it| it.consumer_id.as_str()), 15);
+    let host_width = widest(members.iter().map(|it| it.host.as_str()), 15);
+    let client_width = widest(members.iter().map(|it| it.client_id.as_str()), 15);
+    let columns = |[group, id, host, client, count, epoch, assignment]: [&str; 7]| {
+        line([
+            (group, group_width, true),
+            (id, id_width, true),
+            (host, host_width, true),
+            (client, client_width, true),
+            (count, 12, true),
+            (epoch, 13, verbose),
+            (assignment, 0, true),
+        ])
+    };
+    let mut lines = columns(["GROUP", "CONSUMER-ID", "HOST", "CLIENT-ID", "#PARTITIONS", "MEMBER-EPOCH", "ASSIGNMENT"]);
+    for member in members {
+        // Kafka's tool prints no dash for a member without partitions.
+        let assignment = if member.assignment.is_empty() { String::new() } else { assignment_text(&member.assignment) };
+        let (count, epoch) = (member.assignment.len().to_string(), member.member_epoch.to_string());
+        lines += &columns([&group.group, &member.consumer_id, &member.host, &member.client_id, &count, &epoch, &assignment]);
+    }
+    lines + "\n"
+}
+
+pub(super) fn members_table(groups: &[Group]) -> Table {
+    let mut table = Table::new([
+        text("GROUP").cut(Cut::Middle),
+        text("MEMBER").cut(Cut::Front),
+        text("HOST").optional(),
+        text("CLIENT").optional(),
+        number("PARTITIONS").or("COUNT"),
+        text("ASSIGNMENT"),
+    ]);
+    for group in groups {
+        if group.members.is_empty() {
+            table.row([group.group.as_str(), "-", "-", "-", "0", "-"].map(TableCell::from));
+        }
+        for member in &group.members {
+            table.row([
+                TableCell::from(&group.group),
+                member.consumer_id.as_str().into(),
+                member.host.as_str().into(),
+                member.client_id.as_str().into(),
+                member.assignment.len().into(),
+                assignment_text(&member.assignment).into(),
+            ]);
+        }
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(members: Vec<Member>) -> Group {
+        Group {
+            group: "g".to_owned(),
+            state: "Empty".to_owned(),
+            coordinator: "localhost:9092".to_owned(),
+            coordinator_id: 1,
+            group_epoch: 4,
+            assignment_epoch: 3,
+            members,
+        }
+    }
+
+    #[test]
+    fn offsets_are_kafkas_columns() {
+        let row =
+            |partition, start_offset, lag| PartitionOffset { topic: "t".to_owned(), partition, leader_epoch: Some(2), start_offset, lag };
+        let partitions = vec![row(0, Some(6), Some(4)), row(1, None, None)];
+        let group = GroupOffsets { group: "g".to_owned(), state: "Empty".to_owned(), total_lag: None, partitions };
+        assert_eq!(
+            offsets_plain(&group, false),
+            "\nGROUP           TOPIC           PARTITION  START-OFFSET  LAG\n\
+             g               t               0          6             4\n\
+             g               t               1          -             -\n"
+        );
+        assert_eq!(
+            offsets_plain(&group, true).lines().nth(2),
+            Some("g               t               0          2             6             4")
+        );
+        assert_eq!(
+            offsets_table(&group, None, false),
+            "g: Empty, lag 4+\n\
+             TOPIC  PARTITION  START-OFFSET  LAG\n\
+             t              0             6    4\n\
+             t              1             -    -\n\
+             TOTAL                            4+\n"
+        );
+    }
+
+    #[test]
+    fn states_are_kafkas_columns() {
+        assert_eq!(
+            state_plain(&group(vec![]), false),
+            "\nGROUP           COORDINATOR (ID)          STATE           #MEMBERS\n\
+             g               localhost:9092  (1)       Empty           0\n"
+        );
+        assert_eq!(
+            state_plain(&group(vec![]), true),
+            "\nGROUP           COORDINATOR (ID)          STATE           GROUP-EPOCH  ASSIGNMENT-EPOCH  #MEMBERS\n\
+             g               localhost:9092  (1)       Empty           4            3                 0\n"
+        );
+    }
+
+    #[test]
+    fn members_are_kafkas_columns() {
+        let member = |assignment| Member {
+            consumer_id: "9b86f69a".to_owned(),
+            host: "/127.0.0.1".to_owned(),
+            client_id: "console-share-consumer".to_owned(),
+            member_epoch: 2,
+            assignment,
+        };
+        let group = group(vec![member(vec![TopicPartition::new("t", 1), TopicPartition::new("t", 0)]), member(vec![])]);
+        assert_eq!(
+            members_plain(&group, false),
+            "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID              #PARTITIONS  ASSIGNMENT\n\
+             g               9b86f69a        /127.0.0.1      console-share-consumer 2            t:0,1\n\
+             g               9b86f69a        /127.0.0.1      console-share-consumer 0            \n"
+        );
+        assert!(members_plain(&group, true).contains(" #PARTITIONS  MEMBER-EPOCH  ASSIGNMENT\n"));
+    }
+}

@@ -1,0 +1,392 @@
+//! `kafka-streams-application-reset` makes a Kafka Streams application read its input again, and
+//! deletes the topics that the application has created.
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: everything is checked before
+//! anything is changed, on a terminal the tool asks before it deletes topics, and it notices
+//! running applications that use the protocol of KIP-1071.
+//!
+//! Invariant: with `--dry-run` the tool sends no request that changes anything. Source:
+//! `org.apache.kafka.tools.StreamsResetter`.
+
+mod offsets;
+mod options;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+
+use ottla_cli::args::Options;
+use ottla_cli::connect::ConnectError;
+use ottla_cli::exit::{Exit, Failure, Usage, one_line};
+use ottla_cli::output::{Cut, Format, Table, TableCell, print_json, text};
+use ottla_cli::session::{Session, runtime};
+use ottla_cli::tool::{Parser, Tool};
+use ottla_cli::{connect, java_exception};
+use ottla_client::admin::{Admin, ListGroupsFilter, MemberToRemove, OffsetAndMetadata};
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::suggest;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use serde_json::json;
+
+use super::group_tools::internal_topics::is_internal_topic;
+use super::group_tools::resets::{self, NewOffsets};
+use super::group_tools::stop_members;
+use super::group_tools::target::Target;
+use options::Request;
+
+pub const TOOL: Tool = Tool { name: "kafka-streams-application-reset", parser: Parser::JoptWithRequired, command: options::command, run };
+
+/// The default address, as in Kafka's tool.
+const DEFAULT_SERVER: &str = "localhost:9092";
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let request = Request::read(session, options)?;
+    let config = config(session, options)?;
+    // Kafka's tool reads the target only when it needs the offsets.
+    let target = match target(session, options) {
+        Err(error) if !session.compat() => return Err(error),
+        target => target,
+    };
+    let servers = connect::describe_servers(&config);
+    let runtime = runtime()?;
+    let result = runtime.block_on(async {
+        let admin = &connect::admin(session, &config, "describeConsumerGroups(api=FIND_COORDINATOR)").await?;
+        let _printing = session.tell_of_lost_brokers(admin.cluster());
+        reset(session, admin, &request, target, &servers).await
+    });
+    // This does not wait for names that are still being resolved, so that Ctrl-C ends the tool
+    // immediately.
+    runtime.shutdown_background();
+    match result {
+        // Kafka's tool does not print its usage for mistakes that it finds while it does its work.
+        Err(error) if session.compat() && error.is::<Usage>() => Err(Failure::new(one_line(&error)).into()),
+        other => other,
+    }
+}
+
+fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConfig> {
+    let builder = connect::client_builder(session, options, ClientKind::Admin, ["command-config", "config-file"])?;
+    let config = match builder.clone().build() {
+        // Kafka's tool uses its default address even if the file contains another one.
+        _ if session.compat() && !options.has("bootstrap-server") => builder.flag("bootstrap.servers", DEFAULT_SERVER).build(),
+        Err(ottla_client::ConfigError::Missing { .. }) => builder.flag("bootstrap.servers", DEFAULT_SERVER).build(),
+        built => built,
+    };
+    let config = config.map_err(ConnectError::from)?;
+    session.set_cluster(config.profile());
+    session.warn_of_config(config.warnings());
+    Ok(config)
+}
+
+fn target(session: &mut Session, options: &Options) -> anyhow::Result<Target> {
+    let given = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
+    if !given.iter().any(|flag| options.has(flag)) {
+        return Ok(Target::Earliest);
+    }
+    if let Some(path) = options.value("from-file")? {
+        let application = options.value("application-id")?.unwrap_or_default();
+        let target = Target::of_file(path, &[application], false)?;
+        target.check_groups(session, &[application.to_owned()], &[])?;
+        return Ok(target);
+    }
+    Ok(Target::read(session, options)?.unwrap_or(Target::Earliest))
+}
+
+/// Returns whether the output is Kafka's plain text.
+fn is_plain(session: &Session) -> bool {
+    session.format() == Format::Plain
+}
+
+/// The changes to make.
+#[derive(Default)]
+struct Plan {
+    inputs: NewOffsets,
+    intermediates: NewOffsets,
+    /// Topics that are skipped because they do not exist.
+    missing: Vec<String>,
+    internal_topics: Vec<String>,
+}
+
+async fn reset(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+    target: anyhow::Result<Target>,
+    servers: &str,
+) -> anyhow::Result<Exit> {
+    stop_if_active(session, admin, request).await?;
+    let listed = admin.list_topics().await?;
+    let topics: BTreeSet<String> = listed.into_iter().filter(|topic| !topic.is_internal).map(|topic| topic.name).collect_set();
+    if request.dry_run && is_plain(session) {
+        writeln!(session.out, "----Dry run displays the actions which will be performed when running Streams Reset Tool----")?;
+    }
+    let compat = session.compat();
+    let internal_topics = internal_topics(request, &topics);
+    if !compat {
+        // A mistake in the names must be reported before any offset changes.
+        let inferred = internal_topics.as_ref().map_err(|failure| failure.clone())?;
+        if request.internal_topics.is_empty() {
+            refuse_topics_of_others(admin, &request.application, inferred).await?;
+        }
+    }
+    let mut plan = plan_offsets(session, admin, request, target, &topics).await?;
+    let has_offsets = !plan.inputs.is_empty() || !plan.intermediates.is_empty();
+    if !compat && !request.dry_run {
+        let topics = internal_topics.as_deref().unwrap_or_default();
+        if !confirm(session, request, topics, servers)? {
+            return Ok(Exit::FAILURE);
+        }
+    }
+    if has_offsets {
+        if !request.dry_run {
+            commit(admin, request, &plan).await?;
+        }
+        if is_plain(session) {
+            writeln!(session.out, "Done.")?;
+        }
+    }
+    plan.internal_topics = internal_topics?;
+    if is_plain(session) {
+        let kind = if request.internal_topics.is_empty() { "inferred" } else { "specified" };
+        writeln!(session.out, "Deleting {kind} internal topics [{}]", plan.internal_topics.join(", "))?;
+    }
+    let mut exit = if plan.missing.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
+    if !request.dry_run {
+        let mut failed = false;
+        for (topic, outcome) in admin.delete_topics(&plan.internal_topics).await {
+            if let Err(error) = outcome {
+                failed = true;
+                exit = session.report(&Failure::new(format!("topic '{topic}' could not be deleted: {error}")).caused_by(&error).into());
+            }
+        }
+        if failed && compat {
+            return Ok(exit);
+        }
+    }
+    match session.format() {
+        Format::Plain => writeln!(session.out, "Done.")?,
+        Format::Table => print_table(session, request, &plan)?,
+        Format::Json => {
+            let offsets = |offsets: &NewOffsets| -> Vec<serde_json::Value> {
+                offsets.iter().map(|(it, offset)| json!({"topic": it.topic, "partition": it.partition, "newOffset": offset})).collect()
+            };
+            print_json(
+                session,
+                &json!({
+                    "application": request.application,
+                    "dryRun": request.dry_run,
+                    "inputTopics": offsets(&plan.inputs),
+                    "intermediateTopics": offsets(&plan.intermediates),
+                    "deletedTopics": plan.internal_topics,
+                    "missingTopics": plan.missing,
+                }),
+            )?;
+        }
+    }
+    Ok(exit)
+}
+
+/// Returns an error if the application has members, or removes them with `--force`.
+async fn stop_if_active(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<()> {
+    let group = &request.application;
+    let described = admin.describe_consumer_groups(std::slice::from_ref(group)).await.remove(group);
+    let members = match described.unwrap_or_else(|| Err(ErrorCode::GroupIdNotFound.into())) {
+        Ok(group) => group.members,
+        Err(error) if !error.is(ErrorCode::GroupIdNotFound) => return Err(error.into()),
+        Err(_) if session.compat() => return Ok(()),
+        Err(_) => {
+            // The application may use the protocol of KIP-1071. In that protocol only the members
+            // themselves can leave.
+            let described = admin.describe_streams_groups(std::slice::from_ref(group)).await.remove(group);
+            let members = described.and_then(Result::ok).map_or(0, |group| group.members.len());
+            if members > 0 {
+                return Err(Failure::new(format!("application '{group}' is running")).advise(stop_members(members)).into());
+            }
+            return Ok(());
+        }
+    };
+    if members.is_empty() {
+        return Ok(());
+    }
+    if !request.force {
+        let ids: Vec<&str> = members.iter().map(|member| member.member_id.as_str()).collect();
+        let text = format!("application '{group}' is running, with the members {}", ids.join(", "));
+        return Err(Failure::new(text).advise("stop it, or use --force to remove stale members").into());
+    }
+    if is_plain(session) {
+        writeln!(session.out, "Force deleting all active members in the group: {group}")?;
+    }
+    if request.dry_run && !session.compat() {
+        return Ok(());
+    }
+    let members: Vec<MemberToRemove> = members
+        .into_iter()
+        .map(|member| match member.group_instance_id {
+            // A static member is identified by its instance id.
+            Some(name) => MemberToRemove { member_id: String::new(), group_instance_id: Some(name) },
+            None => MemberToRemove { member_id: member.member_id, group_instance_id: None },
+        })
+        .collect();
+    for (member, outcome) in admin.remove_members_from_group(group, &members).await? {
+        match outcome {
+            Err(error) if !error.is(ErrorCode::UnknownMemberId) => {
+                let name = member.group_instance_id.unwrap_or(member.member_id);
+                return Err(anyhow::Error::from(error).context(format!("member '{name}' could not be removed")));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Returns the topics to delete: all that the application has created, or the requested ones of
+/// them.
+fn internal_topics(request: &Request, topics: &BTreeSet<String>) -> Result<Vec<String>, Failure> {
+    let is_named = |topic: &String| request.input_topics.contains(topic) || request.intermediate_topics.contains(topic);
+    let inferred = topics.iter().filter(|topic| !is_named(topic) && is_internal_topic(topic, &request.application));
+    let inferred: Vec<String> = inferred.cloned().collect();
+    let Some(foreign) = request.internal_topics.iter().find(|topic| !inferred.contains(topic)) else {
+        return Ok(if request.internal_topics.is_empty() { inferred } else { request.internal_topics.clone() });
+    };
+    let failure = Failure::new(format!("'{foreign}' is not an internal topic of application '{}'", request.application));
+    Err(match &inferred[..] {
+        [] => failure.advise("it has none"),
+        _ => failure.advise(format!("it has {}", inferred.join(", "))),
+    })
+}
+
+/// Returns an error if a topic may also belong to an application whose id begins with this one's:
+/// `shop-v2-counts-changelog` has the form of a topic of `shop` and of `shop-v2`.
+async fn refuse_topics_of_others(admin: &Admin, application: &str, topics: &[String]) -> Result<(), Failure> {
+    if topics.is_empty() {
+        return Ok(());
+    }
+    // Kafka's tool does not list groups, so the reset must also work where that fails.
+    let listed = admin.list_groups(&ListGroupsFilter::default()).await.unwrap_or_default();
+    for other in listed.groups.iter().map(|group| &group.group_id).filter(|id| id.len() > application.len()) {
+        if let Some(topic) = topics.iter().find(|topic| is_internal_topic(topic, other)) {
+            let failure = Failure::new(format!("topic '{topic}' may belong to application '{other}'"));
+            return Err(failure.advise("specify the topics to delete with --internal-topics"));
+        }
+    }
+    Ok(())
+}
+
+/// Calculates the new offsets, and prints them as Kafka's tool does.
+async fn plan_offsets(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+    target: anyhow::Result<Target>,
+    topics: &BTreeSet<String>,
+) -> anyhow::Result<Plan> {
+    let (inputs, intermediates) = (&request.input_topics, &request.intermediate_topics);
+    let mut plan = Plan::default();
+    let plain = is_plain(session);
+    if !intermediates.is_empty() {
+        session.deprecated("WARN: `--intermediate-topics` is deprecated and will be removed in a future release")?;
+    }
+    if inputs.is_empty() && intermediates.is_empty() {
+        if plain {
+            writeln!(session.out, "No input or intermediate topics specified. Skipping seek.")?;
+        }
+        return Ok(plan);
+    }
+    if plain && !inputs.is_empty() {
+        writeln!(session.out, "Reset-offsets for input topics [{}]", inputs.join(", "))?;
+    }
+    if plain && !intermediates.is_empty() {
+        writeln!(session.out, "Seek-to-end for intermediate topics [{}]", intermediates.join(", "))?;
+    }
+    for (kind, named, label) in [("input", inputs, "Topic: "), ("intermediate", intermediates, "Topic:")] {
+        let missing: Vec<&String> = named.iter().filter(|topic| !topics.contains(*topic)).collect();
+        if plain && !missing.is_empty() {
+            writeln!(session.out, "Following {kind} topics are not found, skipping them")?;
+            for topic in &missing {
+                writeln!(session.out, "{label}{topic}")?;
+            }
+        }
+        if !session.compat() {
+            for topic in &missing {
+                let near = suggest::closest(topic, topics.iter().map(String::as_str));
+                let near = near.map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
+                session.report(&anyhow::anyhow!("topic '{topic}' does not exist{near}"));
+            }
+        }
+        plan.missing.extend(missing.into_iter().cloned());
+    }
+    let partitions = partitions(admin, inputs, topics).await?;
+    if !partitions.is_empty() {
+        let group = &request.application;
+        if plain {
+            writeln!(session.out, "Following input topics offsets will be reset to (for consumer group {group})")?;
+        }
+        plan.inputs = offsets::new_offsets(session, admin, group, &partitions, &target?).await?;
+        for (it, offset) in plan.inputs.iter().filter(|_| plain) {
+            writeln!(session.out, "Topic: {} Partition: {} Offset: {offset}", it.topic, it.partition)?;
+        }
+    }
+    let intermediates: Vec<String> = intermediates.iter().filter(|topic| !inputs.contains(topic)).cloned().collect();
+    let partitions = self::partitions(admin, &intermediates, topics).await?;
+    if !partitions.is_empty() {
+        if plain {
+            let group = &request.application;
+            writeln!(session.out, "Following intermediate topics offsets will be reset to end (for consumer group {group})")?;
+            for partition in &partitions {
+                writeln!(session.out, "Topic: {}", partition.topic)?;
+            }
+        }
+        plan.intermediates = offsets::ends(admin, &partitions).await?;
+    }
+    Ok(plan)
+}
+
+/// Returns the partitions of those topics that exist.
+async fn partitions(admin: &Admin, named: &[String], topics: &BTreeSet<String>) -> anyhow::Result<BTreeSet<TopicPartition>> {
+    let existing: Vec<String> = named.iter().filter(|topic| topics.contains(*topic)).cloned().collect();
+    let mut partitions = BTreeSet::new();
+    for (topic, description) in admin.describe_topics(&existing).await {
+        partitions.extend(description?.partitions.iter().map(|it| TopicPartition::new(topic.clone(), it.partition)));
+    }
+    Ok(partitions)
+}
+
+/// Asks the user before topics are deleted.
+fn confirm(session: &mut Session, request: &Request, topics: &[String], servers: &str) -> anyhow::Result<bool> {
+    if topics.is_empty() {
+        return Ok(true);
+    }
+    if session.terminals.stderr {
+        writeln!(session.err, "These topics will be deleted ({}):", topics.len())?;
+        for topic in topics {
+            writeln!(session.err, "  {topic}")?;
+        }
+    }
+    session.confirm(&format!("Reset application '{}' at {servers}?", request.application), false)
+}
+
+async fn commit(admin: &Admin, request: &Request, plan: &Plan) -> anyhow::Result<()> {
+    let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
+        plan.inputs.iter().chain(&plan.intermediates).map(|(partition, offset)| (partition.clone(), (*offset).into())).collect_map();
+    java_exception::check_altered(admin.alter_group_offsets(&request.application, &offsets).await)
+}
+
+fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow::Result<()> {
+    let offsets: NewOffsets =
+        plan.inputs.iter().chain(&plan.intermediates).map(|(partition, offset)| (partition.clone(), *offset)).collect_map();
+    if !offsets.is_empty() {
+        resets::reset_table(&[(request.application.clone(), offsets)].into()).print(session)?;
+    }
+    if !plan.internal_topics.is_empty() {
+        let mut table = Table::new([text(if request.dry_run { "TOPICS TO DELETE" } else { "DELETED TOPICS" }).cut(Cut::Middle)]);
+        for topic in &plan.internal_topics {
+            table.row([TableCell::from(topic)]);
+        }
+        table.print(session)?;
+    }
+    if request.dry_run && !session.quiet() {
+        session.warn("this was a dry run; remove --dry-run to apply it");
+    }
+    Ok(())
+}

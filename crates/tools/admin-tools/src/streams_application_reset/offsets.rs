@@ -1,0 +1,120 @@
+//! Calculates the positions from which the application will continue to read.
+//!
+//! Source: `StreamsResetter.maybeReset`, `checkOffsetRange`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+
+use crate::group_tools::resets::NewOffsets;
+use crate::group_tools::target::{Target, committed};
+
+async fn list(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<NewOffsets> {
+    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
+    let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
+    listed.into_iter().map(|(partition, listed)| Ok((partition, listed?.offset))).try_collect_map()
+}
+
+/// Returns the end offsets of partitions.
+pub(super) async fn ends(admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<NewOffsets> {
+    list(admin, partitions, OffsetSpec::Latest).await
+}
+
+/// Returns the new offsets of the input topics.
+pub(super) async fn new_offsets(
+    session: &mut Session,
+    admin: &Admin,
+    application: &str,
+    partitions: &BTreeSet<TopicPartition>,
+    target: &Target,
+) -> anyhow::Result<NewOffsets> {
+    let wanted: NewOffsets = match target {
+        Target::Earliest => return list(admin, partitions, OffsetSpec::Earliest).await,
+        Target::Latest => return ends(admin, partitions).await,
+        Target::Since(moment) => return since(session, admin, partitions, *moment).await,
+        Target::Offset(offset) => partitions.iter().map(|partition| (partition.clone(), *offset)).collect_map(),
+        Target::Current | Target::ShiftBy(_) => {
+            let by = if let Target::ShiftBy(by) = target { *by } else { 0 };
+            let committed = committed(admin, application).await?;
+            // A consumer without a committed offset is at the end.
+            let ends = ends(admin, partitions).await?;
+            let position = |(partition, end): (TopicPartition, i64)| {
+                let offset = committed.get(&partition).and_then(Option::as_ref).map_or(end, |offset| offset.offset);
+                (partition, offset.saturating_add(by))
+            };
+            ends.into_iter().map(position).collect_map()
+        }
+        Target::Plan(plan) => {
+            let plan = plan.get(application).cloned().unwrap_or_default();
+            if let Some(missing) = partitions.iter().find(|partition| !plan.contains_key(partition)) {
+                return Err(Failure::new(format!("the file has no offset for {missing}"))
+                    .advise("it must have one for each partition")
+                    .into());
+            }
+            if let Some(foreign) = plan.keys().find(|partition| !partitions.contains(partition)) {
+                return Err(Failure::new(format!("the file has an offset for {foreign}, which is not in --input-topics")).into());
+            }
+            plan
+        }
+    };
+    within_range(session, admin, partitions, wanted).await
+}
+
+/// Returns the offset of the first record at or after a time, or the end of the partition if there
+/// is no such record.
+async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>, moment: i64) -> anyhow::Result<NewOffsets> {
+    let mut offsets = list(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
+    let without: BTreeSet<TopicPartition> =
+        offsets.iter().filter(|(_, offset)| **offset < 0).map(|(partition, _)| partition.clone()).collect_set();
+    for TopicPartition { topic, partition } in &without {
+        let text =
+            format!("Partition {partition} from topic {topic} is empty, without a committed record. Falling back to latest known offset.");
+        tell(session, &text)?;
+    }
+    if !without.is_empty() {
+        offsets.extend(ends(admin, &without).await?);
+    }
+    Ok(offsets)
+}
+
+/// Replaces offsets outside the log by the nearer end of the log. Kafka's tool reports this even if
+/// the offset is already the end.
+async fn within_range(
+    session: &mut Session,
+    admin: &Admin,
+    partitions: &BTreeSet<TopicPartition>,
+    wanted: NewOffsets,
+) -> anyhow::Result<NewOffsets> {
+    let starts = list(admin, partitions, OffsetSpec::Earliest).await?;
+    let ends = ends(admin, partitions).await?;
+    let mut offsets = BTreeMap::new();
+    for (partition, offset) in wanted {
+        let (start, end) = (starts.get(&partition).copied().unwrap_or(0), ends.get(&partition).copied().unwrap_or(i64::MAX));
+        let adjusted = if offset >= end {
+            tell(session, &format!("New offset ({offset}) is higher than latest offset. Value will be set to {end}"))?;
+            end
+        } else if offset <= start {
+            tell(session, &format!("New offset ({offset}) is lower than earliest offset. Value will be set to {start}"))?;
+            start
+        } else {
+            offset
+        };
+        offsets.insert(partition, adjusted);
+    }
+    Ok(offsets)
+}
+
+/// Prints a line of Kafka's tool. Unless the output is plain text, it goes to standard error.
+fn tell(session: &mut Session, text: &str) -> anyhow::Result<()> {
+    if super::is_plain(session) {
+        writeln!(session.out, "{text}")?;
+    } else {
+        session.warn(text);
+    }
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! Runs `--delete`, which can also delete the topics that an application has created, and
+//! `--delete-offsets`.
+//!
+//! Source: `StreamsGroupService.deleteGroups`, `retrieveInternalTopics`, `deleteOffsets`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::Exit;
+use ottla_cli::java_exception;
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, StreamsGroupDescription};
+use ottla_wire::internal::SharedSort;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::offsets::{committed_in_inputs, input_topics, subtopologies};
+use crate::group_tools::internal_topics::is_internal_topic;
+use crate::group_tools::{Kind, delete_offsets, deletion, explain, group_ids};
+
+/// The topics that each group's application has created.
+pub(super) type InternalTopics = BTreeMap<String, Vec<String>>;
+
+/// Returns the topics that an application has created according to its topology. A topic whose name
+/// does not have the expected form is reported and not deleted.
+pub(super) fn internal_topics(session: &mut Session, group: &StreamsGroupDescription) -> anyhow::Result<Vec<String>> {
+    let inputs = input_topics(group);
+    let made = subtopologies(group).iter().flat_map(|part| part.repartition_source_topics.iter().chain(&part.state_changelog_topics));
+    let made = made.map(|topic| topic.name.as_str()).filter(|topic| !inputs.contains(topic));
+    let (internal, others): (Vec<&str>, Vec<&str>) = made.partition(|topic| is_internal_topic(topic, &group.group_id));
+    for topic in others {
+        let id = &group.group_id;
+        if session.compat() {
+            let text =
+                format!("The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'.");
+            writeln!(session.out, "\nError: {text}")?;
+        } else {
+            session.warn(format_args!("keeping topic '{topic}': its name does not match the internal topics of '{id}'"));
+        }
+    }
+    let mut internal: Vec<String> = internal.into_iter().map(str::to_owned).collect();
+    internal.shared_sort();
+    internal.dedup();
+    Ok(internal)
+}
+
+/// Deletes topics. Returns those that still exist, with the reasons.
+pub(super) async fn delete_topics(admin: &Admin, topics: &[String]) -> Vec<(String, ClientError)> {
+    let outcomes = admin.delete_topics(topics).await.into_iter();
+    outcomes.filter_map(|(topic, outcome)| Some((topic, outcome.err()?))).collect()
+}
+
+pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Admin, servers: &str) -> anyhow::Result<Exit> {
+    let ids = group_ids(session, options, admin, Kind::Streams).await?;
+    let mut topics = InternalTopics::new();
+    if options.has("delete-all-internal-topics") {
+        for (id, described) in admin.describe_streams_groups(&ids).await {
+            // A group that cannot be described cannot be deleted either, and the deletion reports
+            // the reason.
+            let Ok(group) = described else { continue };
+            let of_group = internal_topics(session, &group)?;
+            if !of_group.is_empty() {
+                topics.insert(id, of_group);
+            }
+        }
+    }
+    if options.has("dry-run") {
+        let exit = deletion::preview(session, admin, Kind::Streams, &ids).await?;
+        if session.format() != Format::Json {
+            for topic in topics.values().flatten() {
+                writeln!(session.out, "Topic '{topic}' would be deleted.")?;
+            }
+        }
+        return Ok(exit);
+    }
+    let also = match topics.values().map(Vec::len).sum() {
+        0 => "all committed offsets".to_owned(),
+        count => {
+            if !session.compat() {
+                writeln!(session.err, "These topics will be deleted too ({count}):")?;
+                for topic in topics.values().flatten() {
+                    writeln!(session.err, "  {topic}")?;
+                }
+            }
+            format!("all committed offsets, and {count} topics,")
+        }
+    };
+    let deleted = deletion::delete(session, options, (admin, servers), Kind::Streams, &ids, &also).await?;
+    let Some(deletion) = deleted else { return Ok(Exit::FAILURE) };
+    let deleted = deletion.deleted.clone();
+    let mut failed: BTreeMap<&str, ClientError> = BTreeMap::new();
+    for group in &deleted {
+        let Some(topics) = topics.get(group) else { continue };
+        for (topic, error) in delete_topics(admin, topics).await {
+            if session.compat() {
+                writeln!(session.out, "Failed to delete internal topic: {topic}")?;
+            } else {
+                session.report(&anyhow::anyhow!("topic '{topic}' could not be deleted: {error}"));
+            }
+            failed.entry(group).or_insert(error);
+        }
+    }
+    let exit = deletion::print(session, admin, Kind::Streams, deletion).await?;
+    if topics.is_empty() || deleted.is_empty() || session.format() == Format::Json {
+        return Ok(if failed.is_empty() || session.compat() { exit } else { Exit::FAILURE });
+    }
+    if failed.is_empty() {
+        let cleaned = session.shown(&deletion::quoted(deleted.iter().filter(|group| topics.contains_key(*group))));
+        writeln!(session.out, "Deletion of associated internal topics of the streams groups ({cleaned}) was successful.")?;
+        return Ok(exit);
+    }
+    writeln!(session.out, "Deletion of some associated internal topics failed:")?;
+    for (group, error) in &failed {
+        let words = java_exception::exception(error);
+        writeln!(session.out, "* Internal topics of the streams group '{group}' could not be deleted due to: {words}")?;
+    }
+    Ok(if session.compat() { exit } else { Exit::FAILURE })
+}
+
+pub(super) async fn offsets(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+    let id = options.value("group")?.unwrap_or_default().to_owned();
+    if !options.has("all-input-topics") {
+        return delete_offsets::of_topics(session, options, admin, Kind::Streams, &id, &options.values("input-topic")).await;
+    }
+    let described = admin.describe_streams_groups(std::slice::from_ref(&id)).await.remove(&id);
+    let group = match described.unwrap_or_else(|| Err(ErrorCode::GroupIdNotFound.into())) {
+        Ok(group) => group,
+        Err(error) if session.compat() => return Err(java_exception::thrown(error)),
+        Err(error) => return Err(explain(admin, Kind::Streams, &id, error).await),
+    };
+    let partitions = committed_in_inputs(admin, &group).await?.into_keys().collect();
+    delete_offsets::of_partitions(session, options, admin, Kind::Streams, &id, partitions, Default::default()).await
+}

@@ -1,0 +1,151 @@
+//! Runs `--describe`, which shows the offsets, the members or the states of streams groups.
+//!
+//! Source: `StreamsGroupService.describeGroups`.
+
+use std::io::Write;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::Exit;
+use ottla_cli::java_exception;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, GroupState, StreamsGroupDescription};
+use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
+
+use super::rows::{self, Group, GroupOffsets, Member};
+use super::{offsets, topology};
+use crate::group_tools::{Kind, described, group_ids};
+
+/// What to show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum View {
+    Offsets,
+    Members,
+    /// Kafka 4.4 has put the assignor before other columns. That would break scripts, so they must
+    /// ask for it.
+    State {
+        with_assignor: bool,
+    },
+}
+
+pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+    let view = match (options.has("members"), options.has("state")) {
+        (true, _) => View::Members,
+        (_, true) => View::State { with_assignor: options.has("assignor") },
+        _ => View::Offsets,
+    };
+    let verbose = options.has("verbose");
+    let ids = group_ids(session, options, admin, Kind::Streams).await?;
+    if options.has("topology") {
+        return topology::run(session, admin, &ids).await;
+    }
+    let mut results = session.with_progress("Describing groups", streams_group_details(admin, &ids, false)).await;
+    if session.compat() {
+        // Kafka's tool describes the groups one after the other, in the order in which they were
+        // named, until one fails.
+        let named: Vec<String> = options.values("group").into_iter().map(str::to_owned).collect();
+        for id in if named.is_empty() { ids } else { named } {
+            let Some(group) = results.remove(&id) else { continue };
+            print(session, admin, vec![group.map_err(java_exception::awaited)?], view, verbose).await?;
+        }
+        return Ok(Exit::SUCCESS);
+    }
+    let (groups, exit) = described(session, admin, Kind::Streams, results).await?;
+    print(session, admin, groups, view, verbose).await?;
+    Ok(exit)
+}
+
+async fn print(session: &mut Session, admin: &Admin, groups: Vec<StreamsGroupDetails>, view: View, verbose: bool) -> anyhow::Result<()> {
+    if view == View::Offsets {
+        let groups: Vec<_> = groups.into_iter().map(|details| details.group).collect();
+        return print_offsets(session, admin, &groups, verbose).await;
+    }
+    let groups: Vec<Group> = groups.into_iter().map(group).collect();
+    match (session.format(), view) {
+        (Format::Json, _) => print_json(session, &groups)?,
+        (Format::Table, View::Members) => rows::members_table(&groups).print(session)?,
+        (Format::Table, _) => rows::state_table(&groups).print(session)?,
+        (Format::Plain, View::Members) => {
+            for group in &groups {
+                if has_rows(session, &group.group, &group.state, group.members.len())? {
+                    session.out.write_all(rows::members_plain(group, verbose).as_bytes())?;
+                }
+            }
+        }
+        (Format::Plain, _) => {
+            let with_assignor = view == View::State { with_assignor: true };
+            for group in &groups {
+                comment_on_state(session, &group.group, &group.state)?;
+                session.out.write_all(rows::state_plain(group, verbose, with_assignor).as_bytes())?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn group(StreamsGroupDetails { group, assignor, .. }: StreamsGroupDetails) -> Group {
+    Group {
+        group: group.group_id,
+        state: group.state.to_string(),
+        coordinator: format!("{}:{}", group.coordinator.host, group.coordinator.port),
+        coordinator_id: group.coordinator.id,
+        group_epoch: group.group_epoch,
+        target_assignment_epoch: group.target_assignment_epoch,
+        topology_epoch: group.topology.map_or(0, |topology| topology.epoch),
+        members: group.members.into_iter().map(Member::from).collect(),
+        assignor,
+    }
+}
+
+async fn print_offsets(session: &mut Session, admin: &Admin, groups: &[StreamsGroupDescription], verbose: bool) -> anyhow::Result<()> {
+    let is_plain = session.format() == Format::Plain;
+    let mut shown = Vec::new();
+    for group in groups {
+        let reading = offsets::offsets(admin, group, !is_plain);
+        let partitions = session.with_progress("Reading offsets", reading).await?;
+        let total_lag = partitions.iter().map(|it| it.lag.max(0)).sum();
+        shown.push(GroupOffsets { group: group.group_id.clone(), state: group.state.to_string(), total_lag, partitions });
+    }
+    match session.format() {
+        Format::Json => print_json(session, &shown)?,
+        Format::Table => {
+            for (at, group) in shown.iter().enumerate() {
+                let gap = if at > 0 { "\n" } else { "" };
+                let table = rows::offsets_table(group, session.width(), session.color());
+                write!(session.out, "{gap}{table}")?;
+            }
+        }
+        Format::Plain => {
+            for (group, described) in shown.iter().zip(groups) {
+                if has_rows(session, &group.group, &group.state, described.members.len())? {
+                    session.out.write_all(rows::offsets_plain(group, verbose).as_bytes())?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a group has rows to show. Kafka's tool prints nothing for a group without
+/// members; outside the compatible mode this also prints the reason.
+fn has_rows(session: &mut Session, group: &str, state: &str, members: usize) -> anyhow::Result<bool> {
+    let has_rows = GroupState::parse(state) != GroupState::Dead && members > 0;
+    if has_rows || !session.compat() {
+        comment_on_state(session, group, state)?;
+    }
+    Ok(has_rows)
+}
+
+fn comment_on_state(session: &mut Session, group: &str, state: &str) -> anyhow::Result<()> {
+    let comment = match GroupState::parse(state) {
+        GroupState::Dead => format!("Streams group '{group}' does not exist."),
+        GroupState::Empty => format!("Streams group '{group}' has no active members."),
+        _ => return Ok(()),
+    };
+    if session.prints_kafkas_notices() {
+        writeln!(session.out, "\nError: {comment}")?;
+    } else if !session.quiet() {
+        session.warn(comment);
+    }
+    Ok(())
+}

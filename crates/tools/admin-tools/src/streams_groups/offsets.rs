@@ -1,0 +1,93 @@
+//! Finds the partitions that a streams group reads, and its positions in them.
+//!
+//! Source: `StreamsGroupService.getOffsets`, `getCommittedOffsets`, `getInputTopicOffsets`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_cli::java_exception;
+use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec, StreamsGroupDescription, StreamsMemberDescription, StreamsSubtopology};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+
+use super::rows::PartitionOffset;
+use crate::group_tools::target::{Committed, committed};
+
+/// Returns the parts of a group's topology, or none if the group has not agreed on a topology yet.
+pub(super) fn subtopologies(group: &StreamsGroupDescription) -> &[StreamsSubtopology] {
+    group.topology.as_ref().and_then(|topology| topology.subtopologies.as_deref()).unwrap_or_default()
+}
+
+/// Returns the topics that a group reads but has not created itself.
+pub(super) fn input_topics(group: &StreamsGroupDescription) -> BTreeSet<&str> {
+    subtopologies(group).iter().flat_map(|part| &part.source_topics).map(String::as_str).collect_set()
+}
+
+fn source_topics(part: &StreamsSubtopology) -> impl Iterator<Item = &str> {
+    part.source_topics.iter().map(String::as_str).chain(part.repartition_source_topics.iter().map(|topic| topic.name.as_str()))
+}
+
+/// Returns the offsets that a group has committed for the topics that it reads.
+pub(super) async fn committed_in_sources(admin: &Admin, group: &StreamsGroupDescription) -> anyhow::Result<Committed> {
+    let sources: BTreeSet<&str> = subtopologies(group).iter().flat_map(source_topics).collect_set();
+    let mut committed = committed(admin, &group.group_id).await?;
+    committed.retain(|partition, _| sources.contains(partition.topic.as_str()));
+    Ok(committed)
+}
+
+/// Returns the offsets that a group has committed for its input topics.
+pub async fn committed_in_inputs(admin: &Admin, group: &StreamsGroupDescription) -> anyhow::Result<Committed> {
+    let inputs = input_topics(group);
+    let mut committed = committed(admin, &group.group_id).await?;
+    committed.retain(|partition, _| inputs.contains(partition.topic.as_str()));
+    Ok(committed)
+}
+
+/// Returns the partitions that the members' active tasks read.
+fn assigned(group: &StreamsGroupDescription) -> BTreeSet<TopicPartition> {
+    group.members.iter().flat_map(|member| assigned_to(group, member)).collect_set()
+}
+
+/// Returns the partitions that one member's active tasks read.
+pub(crate) fn assigned_to(group: &StreamsGroupDescription, member: &StreamsMemberDescription) -> BTreeSet<TopicPartition> {
+    let mut partitions = BTreeSet::new();
+    for (subtopology, numbers) in &member.assignment.active {
+        let part = subtopologies(group).iter().find(|part| part.subtopology_id == *subtopology);
+        for topic in part.into_iter().flat_map(source_topics) {
+            partitions.extend(numbers.iter().map(|number| TopicPartition::new(topic, *number)));
+        }
+    }
+    partitions
+}
+
+/// Returns the group's positions in the partitions that its members read. `and_committed` adds
+/// partitions for which the group only has committed offsets.
+pub(super) async fn offsets(admin: &Admin, group: &StreamsGroupDescription, and_committed: bool) -> anyhow::Result<Vec<PartitionOffset>> {
+    let committed = committed_in_sources(admin, group).await?;
+    let mut partitions = assigned(group);
+    if and_committed {
+        partitions.extend(committed.keys().cloned());
+    }
+    let starts = ends(admin, &partitions, OffsetSpec::Earliest).await?;
+    let ends = ends(admin, &partitions, OffsetSpec::Latest).await?;
+    let row = |partition: TopicPartition| {
+        let offset = committed.get(&partition).and_then(Option::as_ref);
+        let end = ends.get(&partition).copied().unwrap_or_default();
+        // A partition without a committed offset is read from its start.
+        let next = offset.map_or_else(|| starts.get(&partition).copied().unwrap_or_default(), |offset| offset.offset);
+        PartitionOffset {
+            topic: partition.topic,
+            partition: partition.partition,
+            current_offset: offset.map(|offset| offset.offset),
+            leader_epoch: offset.and_then(|offset| offset.leader_epoch),
+            log_end_offset: end,
+            lag: end - next,
+        }
+    };
+    Ok(partitions.into_iter().map(row).collect())
+}
+
+async fn ends(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
+    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
+    let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
+    listed.into_iter().map(|(partition, listed)| Ok((partition, listed.map_err(java_exception::awaited)?.offset))).try_collect_map()
+}

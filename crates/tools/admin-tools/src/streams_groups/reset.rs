@@ -1,0 +1,192 @@
+//! Runs `--reset-offsets`, which sets the position from which a streams group continues to read.
+//!
+//! Invariant: without `--execute` the tool sends no request that changes anything. Source:
+//! `StreamsGroupService.resetOffsets`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+
+use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::java_exception;
+use ottla_cli::session::Session;
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, GroupState, OffsetAndMetadata, StreamsGroupDescription};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::delete::{InternalTopics, delete_topics};
+use super::offsets::{committed_in_inputs, committed_in_sources};
+use crate::group_tools::partitions::{check_partitions, named_partitions};
+use crate::group_tools::reset_report::{OldOffsets, is_explained};
+use crate::group_tools::resets::NewOffsets;
+use crate::group_tools::target::{Committed, Target, check_whole, committed, new_offsets};
+use crate::group_tools::{Kind, explain, group_ids, stop_members};
+
+pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin, target: Option<Target>) -> anyhow::Result<Exit> {
+    let mut ids = group_ids(session, options, admin, Kind::Streams).await?;
+    if let Some(target) = &target {
+        ids = target.groups(session, options, admin, ids).await?;
+    }
+    let execute = options.has("execute");
+    let described = session.with_progress("Describing groups", admin.describe_streams_groups(&ids)).await;
+    let mut exit = Exit::SUCCESS;
+    let mut all_offsets: BTreeMap<String, NewOffsets> = BTreeMap::new();
+    let mut old_offsets = OldOffsets::default();
+    let mut internal_topics = InternalTopics::new();
+    for (id, description) in described {
+        let description = match description {
+            Ok(group) if !matches!(group.state, GroupState::Empty | GroupState::Dead) => {
+                let state = group.state;
+                let text = format!("Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}.");
+                if session.compat() {
+                    writeln!(session.out, "\nError: {text}")?;
+                    all_offsets.insert(id, NewOffsets::new());
+                } else {
+                    let advice = stop_members(group.members.len());
+                    exit = session.report(&Failure::new(text.trim_end_matches('.')).advise(advice).into());
+                }
+                continue;
+            }
+            Ok(group) => Ok(group),
+            Err(error) if error.is(ErrorCode::GroupIdNotFound) && session.compat() => Err(error),
+            Err(error) if session.compat() => return Err(java_exception::thrown(error)),
+            // The cluster knows nothing about this group, so there is nothing to reset.
+            Err(error) => {
+                exit = session.report(&explain(admin, Kind::Streams, &id, error).await);
+                continue;
+            }
+        };
+        let offsets = prepare(session, options, admin, &id, &description, target.as_ref()).await?;
+        if let (Ok(group), true) = (&description, execute) {
+            let topics = match options.has("delete-all-internal-topics") {
+                true => super::delete::internal_topics(session, group)?,
+                false => options.values("delete-internal-topic").into_iter().map(str::to_owned).collect(),
+            };
+            internal_topics.insert(id.clone(), topics);
+        }
+        if is_explained(session, options) {
+            old_offsets.record(&id, committed(admin, &id).await?, &offsets);
+        }
+        all_offsets.insert(id, offsets);
+    }
+    // Deleted state cannot be restored by resetting the offsets again.
+    let can_undo = execute && internal_topics.values().all(Vec::is_empty);
+    if execute {
+        check_whole(options, exit, all_offsets.len())?;
+        if !confirm(session, options, &all_offsets, &internal_topics)? {
+            return Ok(Exit::FAILURE);
+        }
+        for (group, offsets) in &all_offsets {
+            commit(admin, group, offsets).await?;
+            let topics = internal_topics.remove(group).unwrap_or_default();
+            if !topics.is_empty() && !delete_topics_of_reset(session, admin, group, &topics).await? {
+                exit = if session.compat() { exit } else { Exit::FAILURE };
+            }
+        }
+    }
+    old_offsets.print(session, options, &all_offsets, super::rows::reset_plain)?;
+    old_offsets.explain(session, options, &all_offsets, can_undo);
+    Ok(exit)
+}
+
+/// Asks the user before the offsets of all groups are reset, or before topics are deleted too.
+fn confirm(
+    session: &mut Session,
+    options: &Options,
+    offsets: &BTreeMap<String, NewOffsets>,
+    internal_topics: &InternalTopics,
+) -> anyhow::Result<bool> {
+    let all = options.has("all-groups");
+    let topics: Vec<&String> = internal_topics.values().flatten().collect();
+    if session.compat() || (topics.is_empty() && !all) || offsets.is_empty() {
+        return Ok(true);
+    }
+    session.announce("The offsets of these groups will be set", offsets.keys())?;
+    if !topics.is_empty() {
+        writeln!(session.err, "These topics will be deleted ({}):", topics.len())?;
+        for topic in topics {
+            writeln!(session.err, "  {topic}")?;
+        }
+    }
+    session.confirm("Continue?", all)
+}
+
+async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Result<()> {
+    let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> =
+        offsets.iter().map(|(partition, &offset)| (partition.clone(), offset.into())).collect_map();
+    java_exception::check_altered(admin.alter_group_offsets(group, &offsets).await)
+}
+
+/// Deletes the topics that the application has created. Reports failures, and returns whether there
+/// were none.
+async fn delete_topics_of_reset(session: &mut Session, admin: &Admin, group: &str, topics: &[String]) -> anyhow::Result<bool> {
+    let failed = delete_topics(admin, topics).await;
+    let Some((topic, error)) = failed.first() else { return Ok(true) };
+    if !session.compat() {
+        for (topic, error) in &failed {
+            session.report(&anyhow::anyhow!("topic '{topic}' could not be deleted: {error}"));
+        }
+    } else if error.is(ErrorCode::UnknownTopicOrPartition) {
+        writeln!(session.out, "\nError: Deleting internal topics for group '{group}' failed because the topics do not exist.")?;
+    } else {
+        let words = java_exception::exception(error);
+        writeln!(session.out, "\nError: Deleting internal topics for group '{group}' failed due to {words}")?;
+        session.warn(format_args!("{topic}: {error}"));
+    }
+    Ok(false)
+}
+
+/// Calculates the new offsets of one group. `description` may be the error that the group does not
+/// exist.
+async fn prepare(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    id: &str,
+    description: &Result<StreamsGroupDescription, ClientError>,
+    target: Option<&Target>,
+) -> anyhow::Result<NewOffsets> {
+    let known = || description.as_ref().map_err(|error| java_exception::thrown(error.clone()));
+    let partitions: BTreeSet<TopicPartition> = if options.has("all-input-topics") {
+        committed_in_inputs(admin, known()?).await?.into_keys().collect()
+    } else if options.has("input-topic") {
+        let partitions = named_partitions(session, options, admin, &options.values("input-topic")).await?;
+        check_partitions(session, admin, &partitions).await?;
+        only_of_group(session, admin, id, partitions).await?
+    } else if options.has("from-file") {
+        BTreeSet::new()
+    } else {
+        return Err(Usage::new("One of the reset scopes should be defined: --all-topics, --topic.").into());
+    };
+    let Some(target) = target else {
+        let scenarios = "[to-offset], [shift-by], [to-datetime], [by-duration], [to-earliest], [to-latest], [to-current], [from-file]";
+        return Err(Usage(format!("Option '[reset-offsets]' requires one of the following scenarios: {scenarios}")).into());
+    };
+    if options.has("input-topic") {
+        target.check_within(session, id, &partitions)?;
+    }
+    let committed = if target.needs_committed() { committed_in_sources(admin, known()?).await? } else { Committed::new() };
+    new_offsets(session, admin, id, &partitions, target, &committed).await
+}
+
+/// Returns an error unless the group has committed offsets for all of these partitions.
+async fn only_of_group(
+    session: &mut Session,
+    admin: &Admin,
+    group: &str,
+    partitions: BTreeSet<TopicPartition>,
+) -> anyhow::Result<BTreeSet<TopicPartition>> {
+    let committed = committed(admin, group).await?;
+    let foreign: Vec<String> = partitions.iter().filter(|it| !committed.contains_key(it)).map(ToString::to_string).collect();
+    if foreign.is_empty() {
+        return Ok(partitions);
+    }
+    if session.compat() {
+        writeln!(session.out, "\nError: One or more topics are not part of the group '{group}'.")?;
+        return Ok(BTreeSet::new());
+    }
+    let failure = Failure::new(format!("group '{group}' has no offsets for {}", foreign.join(", ")));
+    Err(failure.advise("use --all-input-topics to select the topics that it reads").into())
+}

@@ -1,0 +1,164 @@
+//! Runs `--describe --topology`, which shows the sources, processors and sinks of applications.
+//!
+//! Source: `StreamsGroupService.printTopology`, `TopologyDescriptionFormatter`; KIP-1331.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use ottla_cli::exit::Exit;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_client::admin::Admin;
+use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
+use ottla_wire::internal::SharedSort;
+use ottla_wire::protocol::messages::streams_group_describe_response::{TopologyDescription, TopologyDescriptionNode};
+use serde::Serialize;
+
+use crate::group_tools::{Kind, described};
+
+/// The status of a description that the broker's plug-in could not read.
+const ERROR: i8 = 2;
+
+#[derive(Serialize)]
+struct Topology {
+    group: String,
+    subtopologies: Vec<Subtopology>,
+}
+
+#[derive(Serialize)]
+struct Subtopology {
+    id: String,
+    global: bool,
+    nodes: Vec<Node>,
+}
+
+#[derive(Serialize)]
+struct Node {
+    name: String,
+    #[serde(rename = "type")]
+    node_type: NodeType,
+    topics: Vec<String>,
+    stores: Vec<String>,
+    successors: Vec<String>,
+    predecessors: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase")]
+enum NodeType {
+    Source,
+    Processor,
+    Sink,
+}
+
+pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[String]) -> anyhow::Result<Exit> {
+    let results = session.with_progress("Describing groups", streams_group_details(admin, ids, true)).await;
+    let is_too_old =
+        !results.is_empty() && results.values().all(|result| result.as_ref().is_err_and(|error| error.is_unsupported_version()));
+    if is_too_old && !session.compat() {
+        anyhow::bail!("the brokers cannot describe topologies; --topology needs Kafka 4.4 or later, with streams groups enabled");
+    }
+    let (groups, mut exit) = described(session, admin, Kind::Streams, results).await?;
+    let mut topologies = Vec::new();
+    for details in groups {
+        let Some(description) = details.topology else {
+            exit = report_missing(session, &details)?;
+            continue;
+        };
+        let topology = Topology { group: details.group.group_id, subtopologies: subtopologies(description)? };
+        if session.format() == Format::Json {
+            topologies.push(topology);
+            continue;
+        }
+        if session.format() == Format::Table && ids.len() > 1 {
+            let group = session.shown(&topology.group);
+            writeln!(session.out, "{group}:")?;
+        }
+        let text = text(&topology.subtopologies, &|name| session.shown(name));
+        writeln!(session.out, "{text}")?;
+    }
+    if session.format() == Format::Json {
+        print_json(session, &topologies)?;
+    }
+    Ok(exit)
+}
+
+fn report_missing(session: &mut Session, details: &StreamsGroupDetails) -> anyhow::Result<Exit> {
+    let id = &details.group.group_id;
+    let (problem, advice) = if details.topology_status == ERROR {
+        (format!("The broker failed to fetch the topology description for streams group '{id}'. See the broker logs for details."), "")
+    } else {
+        let advice = " The brokers need group.streams.topology.description.plugin.class, and a member must run Kafka Streams 4.4 or later.";
+        (format!("No topology description is stored for streams group '{id}'."), advice)
+    };
+    if session.compat() {
+        writeln!(session.out, "\nError: {problem}")?;
+        return Ok(Exit::FAILURE);
+    }
+    Ok(session.report(&anyhow::anyhow!("{problem}{advice}")))
+}
+
+fn subtopologies(description: TopologyDescription) -> anyhow::Result<Vec<Subtopology>> {
+    let mut parts = Vec::new();
+    for part in description.subtopologies {
+        parts.push(Subtopology { id: part.subtopology_id, global: false, nodes: nodes(&part.nodes)? });
+    }
+    for store in description.global_stores {
+        parts.push(Subtopology { id: parts.len().to_string(), global: true, nodes: nodes(&[store.source, store.processor])? });
+    }
+    Ok(parts)
+}
+
+fn nodes(described: &[TopologyDescriptionNode]) -> anyhow::Result<Vec<Node>> {
+    let mut predecessors: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for node in described {
+        for successor in &node.successors {
+            predecessors.entry(successor).or_default().push(node.name.clone());
+        }
+    }
+    let sorted = |names: &[String]| {
+        let mut names = names.to_vec();
+        names.shared_sort();
+        names
+    };
+    let mut nodes = Vec::new();
+    for node in described {
+        let (node_type, topics) = match node.node_type {
+            1 => (NodeType::Source, sorted(&node.source_topics)),
+            2 => (NodeType::Processor, Vec::new()),
+            3 => (NodeType::Sink, sorted(node.sink_topic.as_slice())),
+            other => anyhow::bail!("the node '{}' has the unknown type {other}; use the tool of the brokers' release", node.name),
+        };
+        nodes.push(Node {
+            name: node.name.clone(),
+            node_type,
+            topics,
+            stores: sorted(&node.stores),
+            successors: sorted(&node.successors),
+            predecessors: sorted(&predecessors.remove(node.name.as_str()).unwrap_or_default()),
+        });
+    }
+    Ok(nodes)
+}
+
+/// Formats a topology as Kafka's tool does. `shown` makes names safe for a terminal.
+fn text(parts: &[Subtopology], shown: &dyn Fn(&str) -> String) -> String {
+    let list = |names: &[String], if_empty: &str| if names.is_empty() { if_empty.to_owned() } else { shown(&names.join(", ")) };
+    let mut text = "Topologies:\n".to_owned();
+    for part in parts {
+        let note = if part.global { " for global store (will not generate tasks)" } else { "" };
+        text += &format!("   Sub-topology: {}{note}\n", shown(&part.id));
+        for node in &part.nodes {
+            let (name, to, from) = (shown(&node.name), list(&node.successors, "none"), list(&node.predecessors, "none"));
+            text += &match node.node_type {
+                NodeType::Source => format!("    Source: {name} (topics: [{}])\n      --> {to}\n", list(&node.topics, "")),
+                NodeType::Processor => {
+                    format!("    Processor: {name} (stores: [{}])\n      --> {to}\n      <-- {from}\n", list(&node.stores, ""))
+                }
+                NodeType::Sink => format!("    Sink: {name} (topic: {})\n      <-- {from}\n", list(&node.topics, "null")),
+            };
+        }
+        text.push('\n');
+    }
+    text
+}

@@ -1,0 +1,64 @@
+//! The sizes of partitions. For a tiered one, DescribeLogDirs counts only the part on the disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::TopicPartition;
+use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_tiered_storage::report::{self, Sizes, TierReport};
+use ottla_wire::common::topic_partition::by_topic;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::messages::DescribeLogDirsRequest;
+use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+
+/// Returns the sizes that the leaders tell. Apache Kafka tells none.
+pub async fn tier_sizes(admin: &Admin, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, Sizes> {
+    let mut sizes = BTreeMap::new();
+    if partitions.is_empty() {
+        return sizes;
+    }
+    let leaders = admin.cluster().leaders(partitions).await;
+    let by_leader = by_topic(leaders.into_iter().zip(partitions).filter_map(|(leader, it)| Some((leader.ok()?.0, it.clone()))));
+    for (leader, led) in by_leader {
+        let topic = |(topic, partitions)| DescribableLogDirTopic { topic, partitions, ..Default::default() };
+        let topics = by_topic(led.into_iter().map(|it| (it.topic, it.partition))).into_iter().map(topic).collect();
+        let mut request = DescribeLogDirsRequest { topics: Some(topics), ..Default::default() };
+        report::request(&mut request.unknown_tagged_fields);
+        let response = admin.cluster().send_to(leader, &request).await;
+        let report = response.ok().and_then(|response| TierReport::from_fields(&response.unknown_tagged_fields)).unwrap_or_default();
+        sizes.extend(report.partitions.into_iter().filter_map(|(name, it)| Some((name, it.sizes?))));
+    }
+    sizes
+}
+
+/// Returns the size of each partition on its leader. A user without the right to describe the
+/// cluster gets none.
+pub async fn partition_sizes(admin: &Admin, led: &[(TopicPartition, i32)]) -> BTreeMap<TopicPartition, i64> {
+    let brokers: BTreeSet<i32> = led.iter().map(|(_, leader)| *leader).collect_set();
+    let partitions: Vec<TopicPartition> = led.iter().map(|(partition, _)| partition.clone()).collect();
+    let described = admin.describe_log_dirs(&Vec::from_iter(brokers), Some(&partitions)).await;
+    let size = |(partition, leader): &(TopicPartition, i32)| {
+        let mut replicas = described.get(leader)?.as_ref().ok()?.values().filter_map(|directory| directory.replicas.get(partition));
+        Some((partition.clone(), replicas.find(|replica| !replica.is_future)?.size))
+    };
+    let mut sizes = led.iter().filter_map(size).collect_map();
+    add_remote_bytes(admin, &mut sizes).await;
+    sizes
+}
+
+/// Turns sizes on disk into those of whole partitions, and removes the ones that are not known.
+pub async fn add_remote_bytes(admin: &Admin, sizes: &mut BTreeMap<TopicPartition, i64>) {
+    let specs = |spec| sizes.keys().map(|partition| (partition.clone(), spec)).collect_map();
+    // In this order, retention cannot make a plain partition look tiered.
+    let local_starts = admin.list_offsets(&specs(OffsetSpec::EarliestLocal), IsolationLevel::ReadUncommitted).await;
+    let starts = admin.list_offsets(&specs(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await;
+    let mut partly_remote = Vec::new();
+    for (partition, start) in starts {
+        if matches!((start, local_starts.get(&partition)), (Ok(start), Some(Ok(local))) if start.offset < local.offset) {
+            sizes.remove(&partition);
+            partly_remote.push(partition);
+        }
+    }
+    for (partition, tiers) in tier_sizes(admin, &partly_remote).await {
+        sizes.insert(partition, i64::try_from(tiers.total()).unwrap_or(i64::MAX));
+    }
+}

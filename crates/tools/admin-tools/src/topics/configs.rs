@@ -1,0 +1,75 @@
+//! Runs `--alter --config` and `--alter --delete-config`. In Kafka only `kafka-configs` can do
+//! this.
+
+use std::collections::BTreeMap;
+
+use ottla_cli::exit::Failure;
+use ottla_cli::outcome::Outcome;
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigSource};
+use ottla_wire::internal::Collect;
+use serde_json::{Value, json};
+
+use super::change::changed;
+use super::explain::{explain, similar_config};
+use super::options::Request;
+
+pub(super) fn changes(request: &Request) -> Vec<AlterConfigOp> {
+    let set = request.configs.iter().map(|(name, value)| (name, AlterConfigOpType::Set, Some(value.clone())));
+    let delete = request.deleted_configs.iter().map(|name| (name, AlterConfigOpType::Delete, None));
+    set.chain(delete).map(|(name, type_, value)| AlterConfigOp { name: name.clone(), type_, value }).collect()
+}
+
+/// Changes the configs of topics, and prints the new value of each.
+pub(super) async fn alter(
+    session: &mut Session,
+    request: &Request,
+    admin: &Admin,
+    names: &[String],
+    outcome: &mut Outcome,
+) -> anyhow::Result<()> {
+    check_deletions(request, admin, names).await?;
+    let changes = changes(request);
+    let by_topic: BTreeMap<ConfigResource, Vec<AlterConfigOp>> =
+        names.iter().map(|name| (ConfigResource::topic(name), changes.clone())).collect_map();
+    let altering = admin.incremental_alter_configs(&by_topic, request.dry_run);
+    let results = session.with_progress("Changing configs", altering).await;
+    let verb = if request.dry_run { "can be" } else { "is now" };
+    let sentence = |change: &AlterConfigOp| {
+        let value = change.value.as_deref().unwrap_or("the cluster's default");
+        format!("{} {verb} {value}", change.name)
+    };
+    let configs: Value = changes.iter().map(|change| (change.name.clone(), change.value.clone())).collect();
+    for (topic, result) in &results {
+        let name = &topic.name;
+        if let Err(error) = result {
+            outcome.failed(session, name, explain(error, request, admin).await)?;
+            continue;
+        }
+        let text = format!("Topic {name}: {}.", changes.iter().map(sentence).collect::<Vec<_>>().join(", "));
+        changed(outcome, session, name, Some(&text), &json!({"change": "altered", "dryRun": request.dry_run, "configs": configs}))?;
+    }
+    Ok(())
+}
+
+/// Returns an error if a config to delete is not set on a topic, because the brokers would not
+/// report that.
+async fn check_deletions(request: &Request, admin: &Admin, names: &[String]) -> anyhow::Result<()> {
+    if request.deleted_configs.is_empty() {
+        return Ok(());
+    }
+    let topics: Vec<ConfigResource> = names.iter().map(ConfigResource::topic).collect();
+    for (topic, entries) in admin.describe_configs(&topics, None, false, false).await {
+        let entries = entries?;
+        let is_set = |name: &String| entries.iter().any(|entry| entry.name == *name && entry.source == ConfigSource::DynamicTopicConfig);
+        if let Some(name) = request.deleted_configs.iter().find(|name| !is_set(name)) {
+            let failure = Failure::new(format!("topic '{}' does not override {name}", topic.name));
+            return Err(match similar_config(name) {
+                Some(advice) => failure.advise(advice),
+                None => failure.advise("describe the topic to see its overrides"),
+            }
+            .into());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,155 @@
+//! `ottla topics apply` previews, checks or executes the changes that make a cluster match a file.
+//!
+//! Invariant: nothing is changed unless the cluster has validated the whole plan.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Write};
+
+use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, flag};
+use ottla_cli::connect;
+use ottla_cli::exit::{Exit, Failure, excerpt, is_broken_pipe};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::tool::Tool;
+use ottla_client::ClientError;
+use ottla_client::admin::Admin;
+use serde_json::json;
+
+use super::file::{self, TopicSpec};
+use super::plan::{self, Action, TopicChange};
+use super::{cluster, requests};
+use crate::counts::counted;
+use crate::topics::explain::similar_config;
+
+pub const TOOL: Tool = Tool { command, run, ..crate::topics::TOOL };
+
+/// The exit code of `--check` when it cannot compare, as in `ottla health`.
+const UNKNOWN: Exit = Exit(3);
+
+fn command() -> Command {
+    let command = args::command("apply", "Apply a topics file").args([
+        args::file("file", "Topics file, instead of the FILE argument"),
+        flag("execute", "Apply the changes")
+            .long_help("Apply the changes. Those that may delete records also need --yes or a confirmation"),
+        flag("check", "Exit with 1 if the cluster differs from the file")
+            .long_help("Report drift: exit with 0 if the cluster matches the file, 1 if it differs, and 3 if the comparison fails"),
+        flag("dry-run", "Preview the changes (the default)"),
+    ]);
+    args::with_general_args(command.args(connection_args()))
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    options.conflict("execute", &["check", "dry-run"])?;
+    let (path, specs) = match options.value("file")?.unwrap_or_default() {
+        "-" => ("standard input", file::read("standard input", Ok(io::stdin()))),
+        path => (path, file::read(path, File::open(path))),
+    };
+    let result = specs.map_err(anyhow::Error::from).and_then(|specs| {
+        connect::with_admin(session, options, "describeTopics", async |session, admin| apply(session, options, admin, path, &specs).await)
+    });
+    match result {
+        Err(error) if options.has("check") => {
+            session.report(&error);
+            Ok(UNKNOWN)
+        }
+        result => result,
+    }
+}
+
+async fn apply(session: &mut Session, options: &Options, admin: &Admin, path: &str, specs: &[TopicSpec]) -> anyhow::Result<Exit> {
+    let names: Vec<String> = specs.iter().map(|spec| spec.name.clone()).collect();
+    let states = session.with_progress("Describing topics", cluster::topics(admin, &names)).await?;
+    let removes = |spec: &TopicSpec| states.get(&spec.name).is_some_and(|state| plan::unlisted(spec, state).next().is_some());
+    let defaults = if specs.iter().any(removes) { cluster::defaults(admin).await } else { BTreeMap::new() };
+    let mut plan: Vec<TopicChange> = specs.iter().filter_map(|spec| TopicChange::new(spec, states.get(&spec.name), &defaults)).collect();
+    let unchanged = specs.len() - plan.len();
+    let created = plan.iter().filter(|change| change.action == Action::Create).count();
+    let altered = plan.len() - created;
+    let diff: String = plan.iter().map(|change| change.diff(session.color()) + "\n").collect();
+    print_text(session, &format!("{diff}{created} to create, {altered} to alter, {unchanged} unchanged."))?;
+
+    let mut executed = false;
+    let result = async {
+        if options.has("check") || plan.is_empty() {
+            record_errors(session, path, &mut plan, &BTreeMap::new());
+            return anyhow::Ok(plan.is_empty());
+        }
+        let errors = session.with_progress("Validating", requests::send(admin, &plan, true)).await?;
+        if record_errors(session, path, &mut plan, &errors) > 0 {
+            return Err(Failure::new("nothing was changed").advise("fix the errors above and run it again").into());
+        }
+        if !confirm(session, options, &plan)? {
+            return Ok(!options.has("execute"));
+        }
+        let errors = session.with_progress("Applying", requests::send(admin, &plan, false)).await?;
+        let failed = record_errors(session, path, &mut plan, &errors);
+        if failed > 0 {
+            let failure = Failure::new(format!("{failed} of {} failed", counted(plan.len(), "topic")));
+            return Err(failure.advise("the other changes were applied; run it again to retry").into());
+        }
+        executed = true;
+        print_text(session, &format!("Created {} and altered {altered}.", counted(created, "topic")))?;
+        Ok(true)
+    }
+    .await;
+    if session.format() == Format::Json {
+        let printed = print_json(session, &json!({"changes": plan, "unchanged": unchanged, "executed": executed}));
+        flush(session, printed)?;
+    }
+    Ok(if result? { Exit::SUCCESS } else { Exit::FAILURE })
+}
+
+/// Returns whether to execute a valid plan.
+fn confirm(session: &mut Session, options: &Options, plan: &[TopicChange]) -> anyhow::Result<bool> {
+    let destructive: Vec<&str> = plan.iter().filter(|change| change.drops_records()).map(|change| change.topic).collect();
+    if !options.has("execute") {
+        if !session.quiet() {
+            let yes = if destructive.is_empty() { "" } else { " --yes" };
+            session.warn(format_args!("this is a preview; add --execute{yes} to apply it"));
+        }
+        return Ok(false);
+    }
+    if destructive.is_empty() || options.has("yes") {
+        return Ok(true);
+    }
+    session.announce("These topics may lose records", &destructive)?;
+    session.confirm("Apply the changes?", true)
+}
+
+/// Reports the cluster's errors and the unsupported changes. Returns the number of topics with any.
+fn record_errors(session: &mut Session, path: &str, plan: &mut [TopicChange], errors: &BTreeMap<String, ClientError>) -> usize {
+    for change in plan.iter_mut() {
+        let spec = change.spec;
+        let rejected = errors.get(change.topic).map(|error| {
+            let message = error.to_string();
+            // One name can contain another, as `delete.retention.ms` does.
+            let config = spec.configs().filter(|(name, _)| message.contains(*name)).max_by_key(|(name, _)| name.len());
+            let advice = config.and_then(|(name, _)| similar_config(name));
+            // The broker repeats an invalid value, however long it is.
+            let message = if message.len() > 1000 { excerpt(message) } else { message };
+            (config.map_or(spec.line, |(_, config)| config.line), Failure { advice, ..Failure::new(message) })
+        });
+        for (line, failure) in change.unsupported().into_iter().map(|failure| (spec.line, failure)).chain(rejected) {
+            session.warn(file::at_line(path, line, Failure::new(format!("topic '{}': {failure}", spec.name))));
+            change.errors.push(failure.to_string());
+        }
+    }
+    plan.iter().filter(|change| !change.errors.is_empty()).count()
+}
+
+fn print_text(session: &mut Session, text: &str) -> anyhow::Result<()> {
+    let printed = if session.format() == Format::Json { Ok(()) } else { writeln!(session.out, "{text}") };
+    flush(session, printed.map_err(Into::into))
+}
+
+/// Flushes standard output. A closed pipe ends other tools with success, which here would hide
+/// drift or skip the changes.
+fn flush(session: &mut Session, printed: anyhow::Result<()>) -> anyhow::Result<()> {
+    match printed.and_then(|()| Ok(session.out.flush()?)) {
+        Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),
+        result => result?,
+    }
+    Ok(())
+}

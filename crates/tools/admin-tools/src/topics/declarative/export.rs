@@ -1,0 +1,50 @@
+//! `ottla topics export` prints topics in the format that `ottla topics apply` reads.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, value};
+use ottla_cli::exit::Exit;
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::tool::Tool;
+use ottla_cli::{connect, select};
+
+use super::cluster::{self, TopicState};
+use crate::keeper::Keeper;
+use crate::topics::candidates;
+
+pub const TOOL: Tool = Tool { command, run, ..crate::topics::TOOL };
+
+fn command() -> Command {
+    let topic = value("topic", "TOPIC", "Topic to export; can be repeated");
+    args::with_general_args(args::command("export", "Export topics").arg(topic).args(connection_args()))
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    connect::with_admin(session, options, "listTopics", async |session, admin| {
+        let all = candidates(session, admin).await?;
+        let metadata = admin.cluster().metadata();
+        let exists = |name: &str| metadata.topic(name).is_some();
+        let mut names: Vec<String> = options.values("topic").into_iter().map(str::to_owned).collect();
+        if let Some(missing) = names.iter().find(|name| !exists(name)) {
+            return Err(select::not_listed(admin, missing, &all, false).await.into());
+        }
+        if names.is_empty() {
+            let own = all.into_iter().filter(|topic| !topic.internal && Keeper::by_name(&topic.name, &exists).is_none());
+            names.extend(own.map(|topic| topic.name));
+        }
+        let topics = session.with_progress("Describing topics", cluster::topics(admin, &names)).await?;
+        let mut topics: Vec<TopicState> = topics.into_values().collect();
+        for topic in &mut topics {
+            topic.overrides.retain(|name, _| !cluster::is_throttle(name));
+        }
+        let file = BTreeMap::from([("topics", topics)]);
+        match session.format() {
+            Format::Json => print_json(session, &file)?,
+            Format::Plain | Format::Table => session.out.write_all(serde_saphyr::to_string(&file)?.as_bytes())?,
+        }
+        Ok(Exit::SUCCESS)
+    })
+}

@@ -1,0 +1,167 @@
+//! Compares the topics of a file with those of a cluster, and formats the differences.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use ottla_cli::exit::Failure;
+use ottla_cli::output::{Tone, paint, printable};
+use ottla_log::metadata::config;
+use serde::Serialize;
+
+use super::cluster::{TopicState, is_throttle};
+use super::file::TopicSpec;
+use crate::config_values::Configs;
+use crate::losses::config_loss;
+use crate::units;
+
+/// How one topic differs from the file. It serializes as an entry of `--output json`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TopicChange<'a> {
+    #[serde(skip)]
+    pub(super) spec: &'a TopicSpec,
+    pub(super) topic: &'a str,
+    pub(super) action: Action,
+    pub(super) partitions: Option<Change<i32>>,
+    replication_factor: Option<Change<i16>>,
+    pub(super) configs: BTreeMap<&'a str, ConfigChange<'a>>,
+    pub(super) errors: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Action {
+    Create,
+    Alter,
+}
+
+#[derive(Clone, Copy, Serialize)]
+pub(super) struct Change<T> {
+    pub(super) from: Option<T>,
+    pub(super) to: T,
+}
+
+/// A change of an override. `from` and `to` are `None` where the topic inherits the default.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ConfigChange<'a> {
+    from: Option<&'a str>,
+    pub(super) to: Option<&'a str>,
+    /// The inherited value, if it is known and applies before or after the change.
+    default: Option<&'a str>,
+    drops_records: bool,
+}
+
+/// Returns the overrides to remove because the file does not list them. The cluster sets some
+/// itself: throttles for a reassignment, and tiered storage for new topics.
+pub(super) fn unlisted<'a>(spec: &'a TopicSpec, state: &'a TopicState) -> impl Iterator<Item = &'a String> {
+    state.overrides.iter().filter_map(|(name, value)| {
+        let is_automatic = is_throttle(name) || name == "remote.storage.enable" || (name.starts_with("local.retention.") && value == "-2");
+        (!is_automatic && !spec.configs.as_ref()?.contains_key(name)).then_some(name)
+    })
+}
+
+/// Compares values as the broker parses them, because it reports `0.50` as `0.5`.
+fn is_same(name: &str, left: &str, right: &str) -> bool {
+    let canonical = |value| config::topic().get(name)?.parse(value).ok()?.to_text();
+    left == right || canonical(left).is_some_and(|left| Some(left) == canonical(right))
+}
+
+/// Returns whether a config has any effect under a cleanup policy.
+fn applies(name: &str, policy: &str) -> bool {
+    match name {
+        "retention.ms" | "retention.bytes" => policy.contains("delete"),
+        "delete.retention.ms" | "min.compaction.lag.ms" | "max.compaction.lag.ms" => policy.contains("compact"),
+        _ => true,
+    }
+}
+
+fn config_changes<'a>(spec: &'a TopicSpec, state: Option<&'a TopicState>, defaults: &'a Configs) -> BTreeMap<&'a str, ConfigChange<'a>> {
+    let effective = |name: &str| state?.effective.get(name).map(String::as_str);
+    let listed = spec.configs().map(|(name, config)| (name, Some(config.value.as_str())));
+    let removed = state.into_iter().flat_map(|state| unlisted(spec, state)).map(|name| (name, None));
+    let mut changes = BTreeMap::new();
+    for (name, to) in listed.chain(removed) {
+        let from = state.and_then(|state| state.overrides.get(name)).map(String::as_str);
+        let default = match (from, to) {
+            (Some(from), Some(to)) if is_same(name, from, to) => continue,
+            (Some(_), Some(_)) => None,
+            (Some(_), None) => defaults.get(name).map(String::as_str),
+            (None, _) => effective(name),
+        };
+        let (old, new) = (from.or(default), to.or(default));
+        let drops_records = state.is_some() && old != new && config_loss(name, old, new).is_some();
+        changes.insert(name.as_str(), ConfigChange { from, to, default, drops_records });
+    }
+    let policy = changes.get("cleanup.policy").map_or(effective("cleanup.policy"), |change| change.to.or(change.default));
+    for (name, change) in &mut changes {
+        change.drops_records &= policy.is_none_or(|policy| applies(name, policy));
+    }
+    changes
+}
+
+impl<T: Copy + PartialEq + Display> Change<T> {
+    fn between(from: Option<T>, to: Option<T>) -> Option<Change<T>> {
+        to.filter(|_| from != to).map(|to| Change { from, to })
+    }
+
+    fn line(self, key: &str) -> String {
+        self.from.map_or_else(|| format!("{key}: {}", self.to), |from| format!("{key}: {from} -> {}", self.to))
+    }
+}
+
+impl<'a> TopicChange<'a> {
+    /// Returns `None` if the topic matches the file.
+    pub(super) fn new(spec: &'a TopicSpec, state: Option<&'a TopicState>, defaults: &'a Configs) -> Option<TopicChange<'a>> {
+        let partitions = Change::between(state.map(|state| state.partitions), spec.partitions);
+        let replication_factor = Change::between(state.map(|state| state.replication_factor), spec.replication_factor);
+        let configs = config_changes(spec, state, defaults);
+        let action = if state.is_some() { Action::Alter } else { Action::Create };
+        let differs = state.is_none() || partitions.is_some() || replication_factor.is_some() || !configs.is_empty();
+        differs.then_some(TopicChange { spec, topic: &spec.name, action, partitions, replication_factor, configs, errors: Vec::new() })
+    }
+
+    pub(super) fn drops_records(&self) -> bool {
+        self.configs.values().any(|config| config.drops_records)
+    }
+
+    /// Returns an error for each difference that `apply` cannot resolve.
+    pub(super) fn unsupported(&self) -> Vec<Failure> {
+        let mut failures = Vec::new();
+        if let Some(Change { from: Some(from), to }) = self.partitions
+            && to < from
+        {
+            let advice = format!("set 'partitions: {from}', or move the records to a new topic with 'ottla copy'");
+            failures.push(Failure::new(format!("cannot reduce partitions from {from} to {to}")).advise(advice));
+        }
+        if let Some(Change { from: Some(from), to }) = self.replication_factor {
+            let advice = format!(
+                "set 'replicationFactor: {from}', or first run 'ottla reassign-partitions --topic {} \
+                 --replication-factor {to} --execute'",
+                self.topic
+            );
+            failures.push(Failure::new(format!("cannot change the replication factor from {from} to {to}")).advise(advice));
+        }
+        failures
+    }
+
+    pub(super) fn diff(&self, color: bool) -> String {
+        let mut lines = vec![match self.action {
+            Action::Create => paint(&format!("+ {}", self.topic), Tone::Good, color),
+            Action::Alter => paint(&format!("~ {}", self.topic), Tone::Warning, color),
+        }];
+        if let Some(change) = self.partitions {
+            let note = if change.from.is_some_and(|from| from < change.to) { "  # keys will map to different partitions" } else { "" };
+            lines.push(change.line("partitions") + &paint(note, Tone::Quiet, color));
+        }
+        lines.extend(self.replication_factor.map(|change| change.line("replicationFactor")));
+        for (name, change) in &self.configs {
+            let readable = |value: &str| units::readable(name, value).unwrap_or_else(|| value.to_owned());
+            let default = || change.default.map_or_else(|| "default".to_owned(), |value| format!("default ({})", readable(value)));
+            let [from, to] = [change.from, change.to].map(|value| value.map_or_else(default, readable));
+            let line = if self.action == Action::Create { format!("{name}: {to}") } else { format!("{name}: {from} -> {to}") };
+            lines.push(printable(&line) + &paint(if change.drops_records { "  # may delete records" } else { "" }, Tone::Bad, color));
+        }
+        lines.join("\n    ")
+    }
+}

@@ -1,0 +1,136 @@
+//! Sends a plan to the controller in batches, to validate or to execute it.
+
+use std::collections::BTreeMap;
+
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, NewPartitions, NewTopic, Results};
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::file::TopicSpec;
+use super::plan::{Action, TopicChange};
+
+/// A controller rejects an operation that writes more than 10,000 metadata records
+/// (`QuorumController.MAX_RECORDS_PER_USER_OP`). This leaves room for configs that it adds itself.
+const RECORDS_PER_REQUEST: usize = 2_500;
+
+/// Splits items into requests. `records` returns the number of metadata records that an item needs.
+pub(super) fn batches<T>(items: impl IntoIterator<Item = T>, records: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    let (mut batches, mut total) = (Vec::<Vec<T>>::new(), 0);
+    for item in items {
+        let needed = records(&item);
+        total += needed;
+        match batches.last_mut() {
+            Some(batch) if total <= RECORDS_PER_REQUEST => batch.push(item),
+            _ => {
+                batches.push(vec![item]);
+                total = needed;
+            }
+        }
+    }
+    batches
+}
+
+pub(super) fn records_to_create(spec: &TopicSpec, default_partitions: i32) -> usize {
+    1 + spec.partitions.unwrap_or(default_partitions).unsigned_abs() as usize + spec.configs().count()
+}
+
+#[derive(Clone, Copy)]
+enum Step {
+    CreateTopics { default_partitions: i32 },
+    AlterConfigs,
+    CreatePartitions,
+}
+
+impl Step {
+    /// Returns the number of metadata records for a topic, which is 0 if it does not need this step.
+    fn records(self, change: &TopicChange) -> usize {
+        match (self, change.action, change.partitions) {
+            (Step::CreateTopics { default_partitions }, Action::Create, _) => records_to_create(change.spec, default_partitions),
+            (Step::AlterConfigs, Action::Alter, _) => change.configs.len(),
+            (Step::CreatePartitions, Action::Alter, Some(count)) => usize::try_from(count.to - count.from.unwrap_or(0)).unwrap_or(0),
+            _ => 0,
+        }
+    }
+
+    async fn send(self, admin: &Admin, batch: &[&TopicChange<'_>], validate_only: bool) -> Results<String, ()> {
+        match self {
+            Step::CreateTopics { .. } => {
+                let topics: Vec<NewTopic> = batch.iter().map(|change| new_topic(change.spec)).collect();
+                admin.create_topics(&topics, validate_only).await.into_iter().map(|(name, result)| (name, result.map(drop))).collect_map()
+            }
+            Step::AlterConfigs => {
+                let ops = batch.iter().map(|change| (ConfigResource::topic(change.topic), config_ops(change))).collect_map();
+                let results = admin.incremental_alter_configs(&ops, validate_only).await;
+                results.into_iter().map(|(topic, result)| (topic.name, result)).collect_map()
+            }
+            Step::CreatePartitions => {
+                let counts = batch.iter().filter_map(|change| {
+                    Some((change.topic.to_owned(), NewPartitions { total_count: change.partitions?.to, assignments: None }))
+                });
+                admin.create_partitions(&counts.collect_map(), validate_only).await
+            }
+        }
+    }
+}
+
+fn new_topic(spec: &TopicSpec) -> NewTopic {
+    NewTopic {
+        name: spec.name.clone(),
+        num_partitions: spec.partitions,
+        replication_factor: spec.replication_factor,
+        configs: spec.configs().map(|(name, config)| (name.clone(), config.value.clone())).collect_map(),
+        ..NewTopic::default()
+    }
+}
+
+fn config_ops(change: &TopicChange) -> Vec<AlterConfigOp> {
+    let ops = change.configs.iter().map(|(name, config)| {
+        let type_ = if config.to.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete };
+        AlterConfigOp { name: (*name).to_owned(), type_, value: config.to.map(str::to_owned) }
+    });
+    ops.collect()
+}
+
+/// Asks the controller for its `num.partitions` with a dry run, if a new topic depends on it.
+async fn default_partitions(admin: &Admin, plan: &[TopicChange<'_>]) -> Option<i32> {
+    let change = plan.iter().find(|change| change.action == Action::Create && change.partitions.is_none())?;
+    admin.create_topics(&[new_topic(change.spec)], true).await.remove(change.topic)?.ok()?.num_partitions
+}
+
+/// Returns the first error of each topic that the cluster rejects. An error that is not about a
+/// topic, such as a timeout or a read-only profile, ends the call.
+pub(super) async fn send(
+    admin: &Admin,
+    plan: &[TopicChange<'_>],
+    validate_only: bool,
+) -> Result<BTreeMap<String, ClientError>, ClientError> {
+    let default_partitions = default_partitions(admin, plan).await.unwrap_or(100);
+    let mut errors = BTreeMap::new();
+    for step in [Step::CreateTopics { default_partitions }, Step::AlterConfigs, Step::CreatePartitions] {
+        let pending = plan.iter().filter(|change| step.records(change) > 0 && !errors.contains_key(change.topic));
+        for mut batch in batches(pending, |change| step.records(change)) {
+            let mut attempts = admin.cluster().attempts("apply");
+            loop {
+                let (sent, mut results) = (batch.len(), step.send(admin, &batch, validate_only).await);
+                for change in std::mem::take(&mut batch) {
+                    match results.remove(change.topic).and_then(Result::err) {
+                        Some(error) if error.is(ErrorCode::ThrottlingQuotaExceeded) => batch.push(change),
+                        Some(error @ ClientError::Api(_)) => drop(errors.insert(change.topic.to_owned(), error)),
+                        Some(error) => return Err(error),
+                        None => {}
+                    }
+                }
+                if batch.is_empty() {
+                    break;
+                }
+                // A quota may stretch a batch beyond the timeout, so only a lack of progress counts.
+                if batch.len() < sent {
+                    attempts = admin.cluster().attempts("apply");
+                }
+                attempts.pause(ErrorCode::ThrottlingQuotaExceeded.into()).await?;
+            }
+        }
+    }
+    Ok(errors)
+}

@@ -1,0 +1,48 @@
+//! Reads the file of `ottla serve --topics`. The executable passes this function to the broker, which
+//! does not depend on the tools.
+
+use std::fs::File;
+use std::path::Path;
+
+use ottla_cli::exit::{Failure, excerpt};
+use ottla_log::metadata::config;
+use ottla_wire::common::inert;
+use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
+use super::file::{self, TopicSpec};
+use super::requests::{batches, records_to_create};
+use crate::topics::explain::similar_config;
+
+/// Returns the topics of a file, in batches that each fit into one request.
+pub fn read_topics_file(path: &Path, default_partitions: i32) -> Result<Vec<Vec<CreatableTopic>>, String> {
+    let name = path.to_string_lossy();
+    let specs = file::read(&name, File::open(path)).and_then(|specs| check_configs(&name, &specs).map(|()| specs));
+    let specs = specs.map_err(|failure| inert::line(&failure.to_string()).into_owned())?;
+    let batches = batches(specs, |spec| records_to_create(spec, default_partitions));
+    Ok(batches.iter().map(|batch| batch.iter().map(creatable).collect()).collect())
+}
+
+/// `apply` leaves this to the cluster, which may know configs that this release does not.
+fn check_configs(path: &str, specs: &[TopicSpec]) -> Result<(), Failure> {
+    for (name, spec) in specs.iter().flat_map(TopicSpec::configs) {
+        let failure = match config::topic().get(name).map(|definition| definition.parse(&spec.value)) {
+            Some(Ok(_)) => continue,
+            Some(Err(error)) => Failure::new(excerpt(error.to_string())),
+            None => Failure { advice: similar_config(name), ..Failure::new(format!("Unknown topic config name: {}", excerpt(name))) },
+        };
+        return Err(file::at_line(path, spec.line, failure));
+    }
+    Ok(())
+}
+
+fn creatable(spec: &TopicSpec) -> CreatableTopic {
+    let configs =
+        spec.configs().map(|(name, it)| CreatableTopicConfig { name: name.clone(), value: Some(it.value.clone()), ..Default::default() });
+    CreatableTopic {
+        name: spec.name.clone(),
+        num_partitions: spec.partitions.unwrap_or(-1),
+        replication_factor: spec.replication_factor.unwrap_or(-1),
+        configs: configs.collect(),
+        ..Default::default()
+    }
+}

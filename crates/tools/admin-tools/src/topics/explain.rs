@@ -1,0 +1,58 @@
+//! Adds advice to errors about topics that the cluster refuses to create, and about unknown
+//! configs.
+
+use ottla_cli::exit::Failure;
+use ottla_client::ClientError;
+use ottla_client::admin::Admin;
+use ottla_wire::common::suggest;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::options::{Request, TOPIC_CONFIGS};
+
+/// Adds advice to an error if there is any. The broker's own words stay at the beginning, because
+/// scripts may look for them.
+pub(super) async fn explain(error: &ClientError, request: &Request, admin: &Admin) -> anyhow::Error {
+    let advice = match error.code() {
+        Some(ErrorCode::InvalidConfig) if error.to_string().contains("Not a number") => Some("expected a whole number".to_owned()),
+        Some(ErrorCode::InvalidConfig) => request.configs.keys().find_map(|name| similar_config(name)),
+        Some(ErrorCode::InvalidReplicationFactor) => match admin.describe_cluster(false).await {
+            Ok(cluster) if cluster.brokers.len() == 1 => Some("there is 1 broker: use --replication-factor 1".to_owned()),
+            Ok(cluster) => {
+                let brokers = cluster.brokers.len();
+                Some(format!("there are {brokers} brokers: use --replication-factor {brokers} or less"))
+            }
+            Err(_) => None,
+        },
+        Some(ErrorCode::InvalidTopicException) if error.to_string().contains("collides") => {
+            Some("choose another name, because metric names treat '.' and '_' as the same".to_owned())
+        }
+        Some(ErrorCode::PolicyViolation) if error.to_string().contains("number of partitions") => {
+            Some("create it with fewer partitions, then add more in steps with --alter --partitions".to_owned())
+        }
+        _ => None,
+    };
+    match advice {
+        Some(advice) => Failure::new(error.to_string().trim_end_matches('.')).caused_by(error).advise(advice).into(),
+        None => error.clone().into(),
+    }
+}
+
+/// Returns advice such as `did you mean 'retention.ms'?` for a config that topics do not have.
+pub(super) fn similar_config(name: &str) -> Option<String> {
+    if TOPIC_CONFIGS.contains(&name) {
+        return None;
+    }
+    suggest::closest(name, TOPIC_CONFIGS.iter().copied()).map(|near| format!("did you mean '{near}'?"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slip_in_a_config_is_recognised() {
+        assert_eq!(similar_config("retention.sm").as_deref(), Some("did you mean 'retention.ms'?"));
+        assert_eq!(similar_config("retention.ms"), None);
+        assert_eq!(similar_config("num.io.threads"), None);
+    }
+}

@@ -1,0 +1,126 @@
+//! The offsets, sizes, last writes and consumer groups that `--describe` adds on a terminal.
+//!
+//! Invariant: they are best effort. Whatever is denied or late is shown as unknown, and a total is
+//! shown only if it covers every partition.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use indicatif::{HumanBytes, HumanDuration};
+use ottla_cli::output::{Column, TableCell, number, or_missing, printable};
+use ottla_client::TopicPartition;
+use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec, TopicDescription};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::internal::Collect;
+use tokio::time::Instant;
+
+use crate::counts::counted_with_commas;
+use crate::{group_status, tiered};
+
+/// A longer listing has no statistics, because brokers read from disk for each partition.
+pub(super) const MAX_TOPICS: usize = 50;
+const TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_GROUPS: usize = 10;
+
+pub(super) const COLUMNS: [Column; 4] = [number("FIRST"), number("END"), number("SIZE").optional(), number("LAST-WRITE").optional()];
+
+#[derive(Clone, Debug)]
+pub(super) struct TopicStats {
+    pub(super) partitions: BTreeMap<i32, PartitionStats>,
+    /// Each group's name and status, or `None` if the groups are unknown.
+    groups: Option<Vec<(String, String)>>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct PartitionStats {
+    first_offset: Option<i64>,
+    end_offset: Option<i64>,
+    size_bytes: Option<i64>,
+    /// The age of the largest timestamp. It is negative if a producer has set a future one.
+    age_ms: Option<i64>,
+}
+
+pub(super) async fn fetch(admin: &Admin, topics: &[TopicDescription]) -> BTreeMap<String, TopicStats> {
+    let admin = &Admin::new(admin.cluster().until(Instant::now() + TIMEOUT));
+    // The client would retry a partition without a leader until the deadline.
+    let mut online = Vec::new();
+    for topic in topics {
+        online.extend(topic.partitions.iter().filter_map(|it| Some((TopicPartition::new(&topic.name, it.partition), it.leader?))));
+    }
+    let list = async |spec: OffsetSpec| {
+        let specs = online.iter().map(|(partition, _)| (partition.clone(), spec)).collect_map();
+        let results = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
+        results.into_iter().filter_map(|(partition, result)| Some((partition, result.ok()?))).collect_map()
+    };
+    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let (firsts, ends, newest, sizes, groups) = tokio::join!(
+        list(OffsetSpec::Earliest),
+        list(OffsetSpec::Latest),
+        list(OffsetSpec::MaxTimestamp),
+        tiered::partition_sizes(admin, &online),
+        group_status::of_topics(admin, &names),
+    );
+    let now_ms = SystemClock::new().now_ms();
+    let of_partition = |partition: TopicPartition| {
+        let [first_offset, end_offset] = [&firsts, &ends].map(|offsets| offsets.get(&partition).map(|listed| listed.offset));
+        let newest = newest.get(&partition).filter(|listed| listed.timestamp >= 0 && first_offset != end_offset);
+        let age_ms = newest.map(|listed| now_ms.saturating_sub(listed.timestamp));
+        (partition.partition, PartitionStats { first_offset, end_offset, size_bytes: sizes.get(&partition).copied(), age_ms })
+    };
+    let of_topic = |topic: &TopicDescription| {
+        let partitions = topic.partitions.iter().map(|it| of_partition(TopicPartition::new(&topic.name, it.partition))).collect_map();
+        let groups = groups
+            .as_ref()
+            .ok()
+            .map(|groups| groups.iter().filter_map(|group| Some((group.name.clone(), group.for_topic(&topic.name)?.summary()))).collect());
+        (topic.name.clone(), TopicStats { partitions, groups })
+    };
+    topics.iter().map(of_topic).collect_map()
+}
+
+fn size(bytes: i64) -> String {
+    HumanBytes(bytes.max(0).unsigned_abs()).to_string()
+}
+
+fn age(ms: i64) -> String {
+    let duration = HumanDuration(Duration::from_millis(ms.unsigned_abs()));
+    if ms <= -1000 { format!("in {duration:#}") } else { format!("{duration:#} ago") }
+}
+
+impl PartitionStats {
+    /// Returns an upper bound, because compaction and transaction markers leave gaps in the offsets.
+    fn records(&self) -> Option<u64> {
+        u64::try_from(self.end_offset?.checked_sub(self.first_offset?)?).ok()
+    }
+
+    pub(super) fn cells(self) -> [TableCell; 4] {
+        let (size, age) = (self.size_bytes.map(size), self.age_ms.map(age));
+        [or_missing(&self.first_offset), or_missing(&self.end_offset), or_missing(&size), or_missing(&age)].map(TableCell::from)
+    }
+}
+
+impl TopicStats {
+    /// Returns the lines below a topic's partitions: its totals, and its consumer groups.
+    pub(super) fn summary(&self, topic: &str) -> String {
+        let partitions = || self.partitions.values();
+        let mut totals = vec![match partitions().map(PartitionStats::records).sum() {
+            None => "unknown".to_owned(),
+            Some(0) => "no records".to_owned(),
+            Some(count) => format!("up to {}", counted_with_commas(count, "record")),
+        }];
+        totals.extend(partitions().map(|it| it.size_bytes).sum::<Option<i64>>().map(size));
+        // An unknown age is the minimum, and so makes the result unknown.
+        let newest = partitions().filter(|it| it.records() != Some(0)).map(|it| it.age_ms).min().flatten();
+        totals.extend(newest.map(|ms| format!("last write {}", age(ms))));
+        let groups = match self.groups.as_deref() {
+            None => format!(" unknown; run 'ottla lag -t {topic}'"),
+            Some([]) => " none found".to_owned(),
+            Some(groups) => {
+                let lines = groups.iter().take(MAX_GROUPS).map(|(name, status)| format!("\n  {}: {}", printable(name), printable(status)));
+                let more = groups.len().saturating_sub(MAX_GROUPS);
+                lines.chain((more > 0).then(|| format!("\n  and {more} more; run 'ottla lag -t {topic}'"))).collect()
+            }
+        };
+        format!("Total: {}\nConsumer groups:{groups}\n", totals.join(", "))
+    }
+}

@@ -1,0 +1,155 @@
+//! Runs `find-hanging`, which finds transactions that are open in a partition although no
+//! coordinator will end them.
+//!
+//! Source: `FindHangingTransactionsCommand`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_cli::exit::Exit;
+use ottla_cli::session::Session;
+use ottla_client::admin::{Admin, ListTransactionsFilter, ProducerState, TransactionDescription};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
+use serde_json::json;
+
+use super::report::{self, Column, number, text, time};
+use super::{failed, kafkas_message, producers, producers_message};
+
+/// The largest number of partitions or topics in one request.
+const BATCH: usize = 500;
+
+/// The place to search.
+pub(super) struct Search {
+    pub(super) topic: Option<String>,
+    pub(super) partition: Option<i32>,
+    /// Searches only the replicas on this broker.
+    pub(super) broker: Option<i32>,
+    /// Younger transactions are ignored, because their producers or coordinators may still end
+    /// them.
+    pub(super) older_than_ms: i64,
+}
+
+const COLUMNS: [Column; 8] = [
+    text("Topic", "topic", "TOPIC"),
+    number("Partition", "partition", "PARTITION"),
+    number("ProducerId", "producerId", "PRODUCER"),
+    number("ProducerEpoch", "producerEpoch", "EPOCH").optional(),
+    number("CoordinatorEpoch", "coordinatorEpoch", "COORDINATOR-EPOCH").or_minus_one().optional(),
+    number("StartOffset", "startOffset", "START-OFFSET").or_minus_one(),
+    time("LastTimestamp", "lastTimestamp", "LAST-WRITE"),
+    number("Duration(min)", "durationMinutes", "MINUTES"),
+];
+
+type Open = (TopicPartition, ProducerState);
+
+pub(super) async fn find(session: &mut Session, admin: &Admin, search: &Search) -> anyhow::Result<Exit> {
+    ottla_cli::brokers::require(session, admin, search.broker).await?;
+    let partitions = partitions(session, admin, search).await?;
+    let candidates = session.with_progress("Reading the open transactions", candidates(session, admin, search, &partitions)).await?;
+    let hanging = if candidates.is_empty() { candidates } else { without_live(session, admin, candidates).await? };
+    let now_ms = SystemClock::new().now_ms();
+    let row = |(partition, state): &Open| {
+        vec![
+            json!(partition.topic),
+            json!(partition.partition),
+            json!(state.producer_id),
+            json!(state.producer_epoch),
+            json!(state.coordinator_epoch),
+            json!(state.current_transaction_start_offset),
+            json!(state.last_timestamp),
+            json!((now_ms - state.last_timestamp) / 60_000),
+        ]
+    };
+    report::print(session, &COLUMNS, hanging.iter().map(row).collect())?;
+    if !session.compat() && !session.quiet() && !hanging.is_empty() {
+        session.warn("'abort --topic TOPIC --partition N --start-offset OFFSET' ends one");
+    }
+    Ok(Exit::SUCCESS)
+}
+
+/// Returns the partitions to search.
+async fn partitions(session: &Session, admin: &Admin, search: &Search) -> anyhow::Result<Vec<TopicPartition>> {
+    let topics = match (&search.topic, search.partition) {
+        (Some(topic), Some(partition)) => return Ok(vec![TopicPartition::new(topic.clone(), partition)]),
+        (Some(topic), None) => vec![topic.clone()],
+        (None, _) => {
+            let listed = session.with_progress("Listing topics", admin.list_topics()).await;
+            let listed = listed.map_err(|error| failed(session, "Failed to list topics", error.clone(), kafkas_message(&error)))?;
+            listed.into_iter().map(|topic| topic.name).collect()
+        }
+    };
+    let mut partitions = Vec::new();
+    for batch in topics.chunks(BATCH) {
+        for (topic, described) in admin.describe_topics(batch).await {
+            let described = described.map_err(|error| {
+                let what = format!("Failed to describe {} topics", batch.len());
+                let what = if session.compat() { what } else { format!("topic '{topic}'") };
+                failed(session, what, error.clone(), kafkas_message(&error))
+            })?;
+            let kept = described.partitions.iter().filter(|it| search.broker.is_none_or(|broker| it.replicas.contains(&broker)));
+            partitions.extend(kept.map(|it| TopicPartition::new(topic.clone(), it.partition)));
+        }
+    }
+    Ok(partitions)
+}
+
+/// Returns the transactions that have been open for so long that they may hang.
+async fn candidates(session: &Session, admin: &Admin, search: &Search, partitions: &[TopicPartition]) -> anyhow::Result<Vec<Open>> {
+    let mut candidates = Vec::new();
+    for batch in partitions.chunks(BATCH) {
+        let results = producers(admin, batch, search.broker).await;
+        let now_ms = SystemClock::new().now_ms();
+        for (partition, states) in results {
+            let states = states.map_err(|error| {
+                let broker = search.broker.map_or_else(|| "Optional.empty".to_owned(), |broker| format!("Optional[{broker}]"));
+                let what = format!("Failed to describe producers for {} partitions on broker {broker}", batch.len());
+                let what = if session.compat() { what } else { format!("cannot read the producers of {partition}") };
+                let words = producers_message(&partition, search.broker, &error);
+                failed(session, what, error, words)
+            })?;
+            let is_old = |state: &ProducerState| {
+                state.current_transaction_start_offset.is_some() && now_ms - state.last_timestamp > search.older_than_ms
+            };
+            candidates.extend(states.into_iter().filter(is_old).map(|state| (partition.clone(), state)));
+        }
+    }
+    Ok(candidates)
+}
+
+/// Removes the transactions that a coordinator still knows, because it will end them.
+pub async fn without_live(session: &Session, admin: &Admin, candidates: Vec<Open>) -> anyhow::Result<Vec<Open>> {
+    let producer_ids: BTreeSet<i64> = candidates.iter().map(|(_, state)| state.producer_id).collect_set();
+    let filter = ListTransactionsFilter { producer_ids: producer_ids.iter().copied().collect(), ..Default::default() };
+    let what = format!("Failed to list transactions for {} producers", producer_ids.len());
+    let listed = admin.list_transactions(&filter).await;
+    let listed = listed.map_err(|error| failed(session, &what, error.clone(), kafkas_message(&error)))?;
+    let mut ids: BTreeMap<i64, String> = BTreeMap::new();
+    for (_, listings) in listed {
+        let listings = listings.map_err(|error| failed(session, &what, error.clone(), kafkas_message(&error)))?;
+        let asked = listings.into_iter().filter(|listing| producer_ids.contains(&listing.producer_id));
+        ids.extend(asked.map(|listing| (listing.producer_id, listing.transactional_id)));
+    }
+    let names: Vec<String> = ids.values().cloned().collect();
+    let mut described: BTreeMap<String, TransactionDescription> = BTreeMap::new();
+    for (id, description) in admin.describe_transactions(&names).await {
+        match description {
+            Ok(description) => {
+                described.insert(id, description);
+            }
+            Err(error) if error.is(ErrorCode::TransactionalIdNotFound) => {}
+            Err(error) => {
+                let what = format!("Failed to describe {} transactions", names.len());
+                return Err(failed(session, what, error.clone(), kafkas_message(&error)));
+            }
+        }
+    }
+    // For an open transaction, the coordinator returns its partitions, and for one that is ending,
+    // those that still wait for the marker.
+    let is_live = |(partition, state): &Open| {
+        let description = ids.get(&state.producer_id).and_then(|id| described.get(id));
+        description.is_some_and(|description| description.topic_partitions.contains(partition))
+    };
+    Ok(candidates.into_iter().filter(|open| !is_live(open)).collect())
+}

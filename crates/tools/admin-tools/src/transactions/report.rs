@@ -1,0 +1,85 @@
+//! Prints the results of `kafka-transactions`.
+
+use std::io::Write;
+
+use ottla_cli::output::{self, Format, Table, TableCell, print_json, tabbed};
+use ottla_cli::session::Session;
+use ottla_cli::time;
+use serde_json::{Map, Value};
+
+/// A column of a result in all formats.
+pub(super) struct Column {
+    /// Kafka's heading.
+    kafkas: &'static str,
+    /// Its name in JSON.
+    key: &'static str,
+    /// The column of the table on a terminal.
+    drawn: output::Column,
+    /// The text that Kafka prints if there is no value.
+    absent: &'static str,
+    /// Whether the value is a time in milliseconds since 1970.
+    is_time: bool,
+}
+
+pub(super) const fn text(kafkas: &'static str, key: &'static str, heading: &'static str) -> Column {
+    Column { kafkas, key, drawn: output::text(heading), absent: "None", is_time: false }
+}
+
+pub(super) const fn number(kafkas: &'static str, key: &'static str, heading: &'static str) -> Column {
+    Column { drawn: output::number(heading), ..text(kafkas, key, heading) }
+}
+
+/// Returns a column for a time in milliseconds since 1970.
+pub(super) const fn time(kafkas: &'static str, key: &'static str, heading: &'static str) -> Column {
+    Column { is_time: true, ..text(kafkas, key, heading) }
+}
+
+impl Column {
+    /// Prints -1 if there is no value, as Kafka does.
+    pub(super) const fn or_minus_one(self) -> Column {
+        Column { absent: "-1", ..self }
+    }
+
+    /// Allows the table to leave out this column on a narrow terminal.
+    pub(super) const fn optional(self) -> Column {
+        Column { drawn: self.drawn.optional(), ..self }
+    }
+}
+
+/// Returns a value as text. The items of a list are separated by commas.
+fn plain(value: &Value, absent: &str) -> String {
+    match value {
+        Value::Null => absent.to_owned(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) => items.iter().map(|item| plain(item, absent)).collect::<Vec<_>>().join(","),
+        other => other.to_string(),
+    }
+}
+
+/// Prints rows, each with a value for every column.
+pub(super) fn print(session: &mut Session, columns: &[Column], rows: Vec<Vec<Value>>) -> anyhow::Result<()> {
+    match session.format() {
+        Format::Plain => {
+            let headings: Vec<&str> = columns.iter().map(|column| column.kafkas).collect();
+            let text = |row: Vec<Value>| row.iter().zip(columns).map(|(value, column)| plain(value, column.absent)).collect();
+            let rows: Vec<Vec<String>> = rows.into_iter().map(text).collect();
+            session.out.write_all(tabbed(&headings, &rows).as_bytes())?;
+        }
+        Format::Json => {
+            let named = |row: Vec<Value>| columns.iter().map(|column| column.key.to_owned()).zip(row).collect::<Map<String, Value>>();
+            print_json(session, &rows.into_iter().map(named).collect::<Vec<_>>())?;
+        }
+        Format::Table => {
+            let mut table = Table::new(columns.iter().map(|column| column.drawn).collect::<Vec<_>>());
+            for row in rows {
+                let cell = |(value, column): (&Value, &Column)| match value.as_i64().filter(|_| column.is_time) {
+                    Some(ms) => TableCell::from(time::local_text(ms)),
+                    None => plain(value, "-").into(),
+                };
+                table.row(row.iter().zip(columns).map(cell).collect::<Vec<_>>());
+            }
+            table.print(session)?;
+        }
+    }
+    Ok(())
+}

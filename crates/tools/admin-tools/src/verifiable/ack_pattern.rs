@@ -1,0 +1,70 @@
+//! `--ack-pattern` of `kafka-verifiable-share-consumer`: chooses each record's acknowledgement by
+//! its offset, and counts the types that the broker has taken.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_cli::exit::Usage;
+use ottla_client::share_consumer::AcknowledgeType;
+use ottla_wire::internal::sync::Mutex;
+
+type Named = (&'static str, AcknowledgeType);
+
+const TYPES: [Named; 4] = [
+    ("ACCEPT", AcknowledgeType::Accept),
+    ("RELEASE", AcknowledgeType::Release),
+    ("REJECT", AcknowledgeType::Reject),
+    ("RENEW", AcknowledgeType::Renew),
+];
+
+pub(super) struct AckPattern {
+    types: Vec<Named>,
+    /// The records that are renewed or wait for an answer, by partition and offset.
+    open: Mutex<BTreeMap<(i32, i64), Open>>,
+}
+
+#[derive(Default)]
+struct Open {
+    /// A renewed record is delivered again, and then takes the pattern's next type.
+    renewals: usize,
+    unanswered: VecDeque<&'static str>,
+}
+
+impl AckPattern {
+    pub(super) fn parse(text: &str) -> Result<AckPattern, Usage> {
+        let named = |word: &str| {
+            let found = TYPES.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(word.trim()));
+            found.ok_or_else(|| Usage(format!("--ack-pattern takes accept, release, reject and renew, not '{word}'")))
+        };
+        let types: Vec<Named> = text.trim_end_matches(',').split(',').map(named).collect::<Result<_, _>>()?;
+        if types.iter().all(|(_, kind)| *kind == AcknowledgeType::Renew) {
+            return Err(Usage::new("--ack-pattern needs a type besides renew, or no record would ever be finished"));
+        }
+        Ok(AckPattern { types, open: Mutex::default() })
+    }
+
+    /// Returns the type for a record that was just delivered.
+    pub(super) fn choose(&self, partition: i32, offset: i64) -> AcknowledgeType {
+        let mut open = self.open.lock();
+        let record = open.entry((partition, offset)).or_default();
+        let (name, kind) = self.types[(usize::try_from(offset).unwrap_or(0) + record.renewals) % self.types.len()];
+        record.renewals = if kind == AcknowledgeType::Renew { record.renewals + 1 } else { 0 };
+        record.unanswered.push_back(name);
+        kind
+    }
+
+    /// Notes the broker's answer for these offsets, and returns how many had each type.
+    pub(super) fn answered(&self, partition: i32, offsets: &[i64]) -> BTreeMap<&'static str, u64> {
+        let mut open = self.open.lock();
+        let mut counts = BTreeMap::new();
+        for &offset in offsets {
+            let Some(record) = open.get_mut(&(partition, offset)) else { continue };
+            if let Some(name) = record.unanswered.pop_front() {
+                *counts.entry(name).or_default() += 1;
+            }
+            if record.renewals == 0 && record.unanswered.is_empty() {
+                open.remove(&(partition, offset));
+            }
+        }
+        counts
+    }
+}

@@ -1,0 +1,262 @@
+//! `kafka-verifiable-consumer` reads a topic in a group, and prints rebalances, records and commits
+//! as events.
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if an error ends the tool, the exit
+//! code is 1.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, file, flag, value};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_client::consumer::{Consumer, ConsumerError, ConsumerRecord, OffsetAndMetadata, RebalanceEvent};
+use ottla_client::{ClientConfig, ClientKind};
+use ottla_wire::common::topic_partition::TopicPartition;
+use serde_json::{Value, json};
+
+use super::events::{Events, Teller};
+
+pub const TOOL: Tool = Tool { name: "kafka-verifiable-consumer", parser: Parser::Argparse4j, command, run };
+
+/// The default time limit for leaving the group, which is the same as in Kafka's consumer.
+const CLOSE_WITHIN: Duration = Duration::from_secs(30);
+/// How long one poll waits before the next one begins.
+const POLL: Duration = Duration::from_secs(3600);
+
+fn command() -> Command {
+    let command = args::command("kafka-verifiable-consumer", "Consume a topic and print consumer events as JSON")
+        .args(connection_args())
+        .args([file("consumer.config", "Deprecated alias for --command-config").hide(true)])
+        .next_help_heading("Source")
+        .args([
+            value("topic", "TOPIC", "Topic name"),
+            value("max-messages", "N", "Exit after this many records. The default, -1, means no limit"),
+            value("reset-policy", "POLICY", "Offset reset policy [default: earliest]. One of earliest, latest or none"),
+            flag("verbose", "Print each record"),
+        ])
+        .next_help_heading("Group")
+        .args([
+            value("group-id", "GROUP", "Consumer group ID"),
+            value("group-instance-id", "ID", "Instance ID for static membership"),
+            value("group-protocol", "PROTOCOL", "Group protocol: classic (default) or consumer"),
+            value("group-remote-assignor", "NAME", "Server-side assignor for the consumer protocol"),
+            value("assignment-strategy", "CLASS", "Assignor for the classic protocol [default: RangeAssignor]"),
+            value("session-timeout", "MS", "Consumer session timeout"),
+            flag("enable-autocommit", "Commit periodically instead of after each fetch"),
+            value("close-timeout", "MS", "Timeout for the final commit and for leaving the group [default: 30000]"),
+        ])
+        .after_help("Example:\n  kafka-verifiable-consumer --bootstrap-server localhost:9092 --topic test --group-id g --max-messages 100");
+    args::with_general_args(command)
+}
+
+struct Request {
+    topic: String,
+    /// `None` means that there is no limit.
+    max_messages: Option<usize>,
+    verbose: bool,
+    commits: bool,
+    close_within: Duration,
+    config: ClientConfig,
+}
+
+impl Request {
+    fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+        super::require(session, options, &["topic", "group-id"])?;
+        super::require_servers(session, options)?;
+        let max_messages = options.parsed::<i32>("max-messages")?.unwrap_or(-1);
+        let session_timeout = options.parsed::<i32>("session-timeout")?;
+        super::former_config(session, options, "consumer.config")?;
+        let protocol = options.value("group-protocol")?.unwrap_or("classic");
+        let by_broker = protocol.eq_ignore_ascii_case("consumer");
+        if !by_broker && !protocol.eq_ignore_ascii_case("classic") {
+            return Err(Usage(format!("--group-protocol takes classic or consumer, not '{protocol}'")).into());
+        }
+        let strategy = options.value("assignment-strategy")?.unwrap_or("org.apache.kafka.clients.consumer.RangeAssignor");
+        // As in Kafka's tool, these settings take precedence over the file even if their flags are
+        // missing.
+        let mut settings = vec![
+            ("group.id", options.value("group-id")?.unwrap_or_default().to_owned()),
+            ("group.protocol", protocol.to_ascii_lowercase()),
+            ("enable.auto.commit", options.has("enable-autocommit").to_string()),
+            ("auto.offset.reset", options.value("reset-policy")?.unwrap_or("earliest").to_owned()),
+        ];
+        if by_broker {
+            settings.extend(options.value("group-remote-assignor")?.map(|name| ("group.remote.assignor", name.to_owned())));
+        } else {
+            settings.push(("partition.assignment.strategy", strategy.to_owned()));
+        }
+        settings.extend(session_timeout.map(|ms| ("session.timeout.ms", ms.to_string())));
+        settings.extend(options.value("group-instance-id")?.map(|id| ("group.instance.id", id.to_owned())));
+        let mut builder = connect::client_builder(session, options, ClientKind::Consumer, ["command-config", "consumer.config"])?;
+        for (name, value) in settings {
+            builder = builder.flag(name, value);
+        }
+        let config = builder.build().map_err(ConnectError::from)?;
+        session.warn_of_config(config.warnings());
+        Ok(Request {
+            topic: options.value("topic")?.unwrap_or_default().to_owned(),
+            max_messages: usize::try_from(max_messages).ok(),
+            verbose: options.has("verbose"),
+            commits: !options.has("enable-autocommit"),
+            close_within: options.parsed::<u32>("close-timeout")?.map_or(CLOSE_WITHIN, |ms| Duration::from_millis(ms.into())),
+            config,
+        })
+    }
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let request = Request::read(session, options)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
+    let result = runtime.block_on(consume(session, &request));
+    // This does not wait for names that are still being resolved.
+    runtime.shutdown_background();
+    result
+}
+
+async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
+    let mut signals = Signals::listen().context("cannot listen for signals")?;
+    let consumer = tokio::select! {
+        consumer = connect::reach_or_begin::<Consumer>(session, &request.config, None) => {
+            super::or_go_on(session, consumer.map_err(connect::unwrapped))?
+        }
+        exit = signals.next() => return Ok(exit),
+    };
+    let events = Events::start(session);
+    let teller = events.teller().clone();
+    teller.tell("startup_complete", json!({}));
+    let Some(consumer) = consumer else {
+        // Kafka's consumer would continue to try, so the tool waits for a signal.
+        let exit = signals.next().await;
+        teller.tell("shutdown_requested", json!({}));
+        teller.tell("shutdown_complete", json!({}));
+        events.finish(session)?;
+        return Ok(exit);
+    };
+    let listening = teller.clone();
+    consumer.set_rebalance_listener(Box::new(move |event| match event {
+        RebalanceEvent::Assigned(partitions) => listening.tell("partitions_assigned", places(partitions)),
+        // Listeners without a separate method for lost partitions get them as revoked ones.
+        RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => listening.tell("partitions_revoked", places(partitions)),
+    }));
+    let outcome = read(request, &consumer, &events, &mut signals).await;
+    let requested = || teller.tell("shutdown_requested", json!({}));
+    let is_interrupted = matches!(outcome, Ok(Some(_)));
+    if is_interrupted {
+        requested();
+    }
+    // In Kafka's consumer, leaving the group revokes its partitions too.
+    let given_up = consumer.assignment();
+    if !given_up.is_empty() {
+        teller.tell("partitions_revoked", places(&given_up));
+    }
+    tokio::select! {
+        closed = consumer.close(request.close_within) => if let Err(error) = closed { session.warn(error) },
+        // A second Ctrl-C ends the tool immediately.
+        _ = signals.next() => {}
+    }
+    teller.tell("shutdown_complete", json!({}));
+    if !is_interrupted {
+        requested();
+    }
+    drop(consumer);
+    events.finish(session)?;
+    match outcome {
+        Ok(exit) => Ok(exit.unwrap_or(Exit::SUCCESS)),
+        // Kafka's tool logs the error and exits with success.
+        Err(error) if session.compat() => {
+            session.warn_of(&connect::unwrapped(error));
+            Ok(Exit::SUCCESS)
+        }
+        Err(error) => Err(connect::unwrapped(error)),
+    }
+}
+
+fn places(partitions: &[TopicPartition]) -> Value {
+    json!({"partitions": partitions.iter().map(|partition| place(partition, [])).collect::<Vec<_>>()})
+}
+
+/// Returns a partition as JSON, with more fields after it.
+fn place<const N: usize>(partition: &TopicPartition, more: [(&str, i64); N]) -> Value {
+    let mut place = json!({"topic": partition.topic, "partition": partition.partition});
+    for (name, number) in more {
+        place[name] = json!(number);
+    }
+    place
+}
+
+/// Reads until there are enough records, the reader of the events is gone, or a signal comes.
+/// Returns the exit code of that signal.
+async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: &mut Signals) -> Result<Option<Exit>, ConsumerError> {
+    let teller = events.teller();
+    consumer.subscribe([request.topic.as_str()])?;
+    let mut left = request.max_messages.unwrap_or(usize::MAX);
+    loop {
+        let records = tokio::select! {
+            biased;
+            exit = signals.next() => return Ok(Some(exit)),
+            () = std::future::ready(()), if left == 0 || events.is_broken() => return Ok(None),
+            records = consumer.poll(POLL) => records?,
+        };
+        if records.is_empty() {
+            continue;
+        }
+        let wanted = left;
+        let offsets = tell_records(teller, &records, request.verbose, &mut left);
+        if !request.commits {
+            // An automatic commit takes the positions, so they must not be past what was printed.
+            let printed = if events.is_broken() { 0 } else { wanted - left };
+            for run in records[printed..].chunk_by(are_of_one_partition).rev() {
+                // This fails only for a partition that is lost, which is not committed either.
+                let _ = consumer.seek(&TopicPartition::new(&*run[0].topic, run[0].partition), run[0].offset);
+            }
+        } else if !events.is_broken() {
+            let committed = match signals.let_finish(request.close_within, consumer.commit_sync_offsets(&offsets)).await {
+                Ok(committed) => committed,
+                Err(exit) => return Ok(Some(exit)),
+            };
+            let offsets: Vec<Value> = offsets.iter().map(|(partition, next)| place(partition, [("offset", next.offset)])).collect();
+            teller.tell(
+                "offsets_committed",
+                match committed {
+                    Ok(()) => json!({"offsets": offsets, "success": true}),
+                    Err(error) => json!({"offsets": offsets, "error": error.to_string(), "success": false}),
+                },
+            );
+        }
+    }
+}
+
+fn are_of_one_partition(one: &ConsumerRecord, other: &ConsumerRecord) -> bool {
+    one.partition == other.partition && one.topic == other.topic
+}
+
+/// Prints events for at most `left` records. Returns the offsets after them.
+fn tell_records(
+    teller: &Teller,
+    records: &[ConsumerRecord],
+    verbose: bool,
+    left: &mut usize,
+) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
+    let mut offsets = BTreeMap::new();
+    let mut partitions = Vec::new();
+    for run in records.chunk_by(are_of_one_partition) {
+        let run = &run[..run.len().min(*left)];
+        let (Some(first), Some(last)) = (run.first(), run.last()) else { break };
+        *left -= run.len();
+        let partition = TopicPartition::new(&*first.topic, first.partition);
+        let summary = [("count", run.len() as i64), ("minOffset", first.offset), ("maxOffset", last.offset)];
+        partitions.push(place(&partition, summary));
+        offsets.insert(partition, OffsetAndMetadata::from(last.offset + 1));
+        for record in run.iter().filter(|_| verbose) {
+            super::tell_record(teller, record);
+        }
+    }
+    teller.tell("records_consumed", json!({"count": records.len(), "partitions": partitions}));
+    offsets
+}

@@ -1,0 +1,75 @@
+//! Writes events to standard output, in the order in which they are reported.
+//!
+//! Invariant: an event is written when [`Teller::tell`] returns. So a slow reader holds the client
+//! up, as in Kafka's tools, and a killed tool has printed all that it has confirmed.
+
+use std::io::{self, Write};
+use std::sync::{Arc, MutexGuard, OnceLock};
+
+use ottla_cli::java_json;
+use ottla_cli::session::Session;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::internal::sync::Mutex;
+use serde_json::{Map, Value, json};
+
+/// Holds standard output while a client runs.
+pub(super) struct Events(Teller);
+
+/// Reports events from any task.
+#[derive(Clone)]
+pub(super) struct Teller(Arc<Output>);
+
+struct Output {
+    out: Mutex<Box<dyn Write + Send>>,
+    failure: OnceLock<io::Error>,
+    clock: SystemClock,
+}
+
+impl Teller {
+    /// Reports that this has just happened. `details` is an object whose fields follow the time and
+    /// the name.
+    pub(super) fn tell(&self, name: &str, details: Value) {
+        let mut event = Map::from_iter([("timestamp".to_owned(), json!(self.0.clock.now_ms())), ("name".to_owned(), json!(name))]);
+        if let Value::Object(details) = details {
+            event.extend(details);
+        }
+        let line = java_json::text(&Value::Object(event)) + "\n";
+        let mut out = self.out();
+        if self.0.failure.get().is_none()
+            && let Err(error) = out.write_all(line.as_bytes()).and_then(|()| out.flush())
+        {
+            self.0.failure.get_or_init(|| error);
+        }
+    }
+
+    fn out(&self) -> MutexGuard<'_, Box<dyn Write + Send>> {
+        self.0.out.lock()
+    }
+}
+
+impl Events {
+    /// Takes the session's standard output.
+    pub(super) fn start(session: &mut Session) -> Events {
+        let out = Mutex::new(std::mem::replace(&mut session.out, Box::new(io::sink())));
+        Events(Teller(Arc::new(Output { out, failure: OnceLock::new(), clock: SystemClock::new() })))
+    }
+
+    pub(super) fn teller(&self) -> &Teller {
+        &self.0
+    }
+
+    /// Returns whether an event could not be written, for example because the reader is gone.
+    pub(super) fn is_broken(&self) -> bool {
+        self.failure().is_some()
+    }
+
+    fn failure(&self) -> Option<&io::Error> {
+        self.teller().0.failure.get()
+    }
+
+    /// Returns standard output to the session. Later events are dropped.
+    pub(super) fn finish(self, session: &mut Session) -> io::Result<()> {
+        session.out = std::mem::replace(&mut *self.teller().out(), Box::new(io::sink()));
+        self.failure().map_or(Ok(()), |error| Err(io::Error::new(error.kind(), error.to_string())))
+    }
+}

@@ -1,0 +1,88 @@
+//! `kafka-verifiable-producer`, `kafka-verifiable-consumer` and `kafka-verifiable-share-consumer`
+//! print everything that a client does as events, so that a test can check it.
+//! `kafka-transactional-message-copier` serves the same tests.
+//!
+//! Invariant: standard output contains only events. Each is one line of JSON, and is written as
+//! soon as it happens. Source: `VerifiableProducer`, `VerifiableConsumer`,
+//! `VerifiableShareConsumer`.
+
+mod ack_pattern;
+mod consumer;
+mod copier;
+mod events;
+mod producer;
+mod share_consumer;
+
+use ottla_cli::args::Options;
+use ottla_cli::connect;
+use ottla_cli::exit::Usage;
+use ottla_cli::session::Session;
+use ottla_client::consumer::ConsumerRecord;
+use serde_json::json;
+
+use events::Teller;
+
+pub use consumer::TOOL as CONSUMER;
+pub use copier::TOOL as COPIER;
+pub use producer::TOOL as PRODUCER;
+pub use share_consumer::TOOL as SHARE_CONSUMER;
+
+/// Returns the error of Kafka's tools for the first of these flags that is missing.
+fn require(session: &Session, options: &Options, names: &[&str]) -> Result<(), Usage> {
+    match names.iter().find(|name| !options.has(name)) {
+        Some(missing) if session.compat() => Err(Usage(format!("argument --{missing} is required"))),
+        Some(missing) => options.require(missing),
+        None => Ok(()),
+    }
+}
+
+/// Returns an error if no address is known. Kafka's tools accept it only from the flag.
+fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
+    if session.compat() {
+        require(session, options, &["bootstrap-server"])
+    } else if connect::has_servers(session, options) {
+        Ok(())
+    } else {
+        options.require("bootstrap-server")
+    }
+}
+
+/// Returns an error if both a flag and its former name were given, and prints a notice if the
+/// former name was used.
+fn former_config(session: &mut Session, options: &Options, former: &str) -> anyhow::Result<()> {
+    if options.has(former) && options.has("command-config") {
+        return Err(Usage(format!("Options --{former} and --command-config are mutually exclusive.")).into());
+    }
+    if options.has(former) {
+        session.deprecated(&format!(
+            "Option --{former} has been deprecated and will be removed in a future version. Use --command-config instead."
+        ))?;
+    }
+    Ok(())
+}
+
+/// Reports one record as an event.
+fn tell_record(teller: &Teller, record: &ConsumerRecord) {
+    let text = |bytes: Option<&[u8]>| bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    let details = json!({
+        "key": text(record.key.as_deref()),
+        "value": text(record.value.as_deref()),
+        "topic": &*record.topic,
+        "partition": record.partition,
+        "offset": record.offset,
+    });
+    teller.tell("record_data", details);
+}
+
+/// Returns the client. In the compatible mode returns `None` if the client was not let in, because
+/// Kafka's tool continues in that case, provided that the addresses can be resolved.
+fn or_go_on<T>(session: &mut Session, connected: Result<T, impl Into<anyhow::Error>>) -> anyhow::Result<Option<T>> {
+    match connected.map_err(Into::into) {
+        Ok(client) => Ok(Some(client)),
+        Err(error) if session.compat() && !connect::is_unresolvable(&error) => {
+            session.warn_of(&error);
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}

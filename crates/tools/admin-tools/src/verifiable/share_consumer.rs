@@ -1,0 +1,272 @@
+//! `kafka-verifiable-share-consumer` reads a topic in a share group, and prints records and their
+//! acknowledgements as events.
+//!
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if an error ends the tool, the exit
+//! code is 1. In both modes the tool ends as soon as enough records are acknowledged, while Kafka's
+//! tool continues to poll for 5 s.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Command;
+use ottla_cli::args::{self, Options, connection_args, flag, value};
+use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::session::Session;
+use ottla_cli::signals::Signals;
+use ottla_cli::tool::{Parser, Tool};
+use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
+use ottla_client::share_consumer::{ShareConsumer, ShareConsumerError, ShareRecord};
+use ottla_client::{ClientConfig, ClientError, ClientKind};
+use ottla_record_tools::console_share_consumer::unwrapped;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+
+use super::ack_pattern::AckPattern;
+use super::events::{Events, Teller};
+
+pub const TOOL: Tool = Tool { name: "kafka-verifiable-share-consumer", parser: Parser::Argparse4j, command, run };
+
+/// The time limit for leaving the group, which is the same as in Kafka's consumer.
+const CLOSE_WITHIN: Duration = Duration::from_secs(30);
+/// How long one poll waits before the next one begins.
+const POLL: Duration = Duration::from_secs(5);
+
+fn command() -> Command {
+    let command = args::command("kafka-verifiable-share-consumer", "Consume a topic in a share group and print events as JSON")
+        .args(connection_args())
+        .next_help_heading("Source")
+        .args([
+            value("topic", "TOPIC", "Topic name"),
+            value("group-id", "GROUP", "Share group ID"),
+            value("max-messages", "N", "Exit after this many acknowledgements. The default, -1, means no limit"),
+            value("acknowledgement-mode", "MODE", "One of auto (default), sync or async. auto acknowledges with the next fetch"),
+            value(
+                "ack-pattern",
+                "TYPE,...",
+                "Acknowledgement types to cycle through. A list of accept, release, reject and renew, indexed by offset",
+            ),
+            value("offset-reset-strategy", "STRATEGY", "Where a new group starts: earliest or latest. Sets share.auto.offset.reset"),
+            flag("verbose", "Print each record"),
+        ])
+        .after_help(
+            "Example:\n  kafka-verifiable-share-consumer --bootstrap-server localhost:9092 --topic test --group-id g --max-messages 100",
+        );
+    args::with_general_args(command)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Auto,
+    Sync,
+    Async,
+}
+
+struct Request {
+    topic: String,
+    group: String,
+    /// `None` means that there is no limit.
+    max_messages: Option<u64>,
+    mode: Mode,
+    pattern: Option<Arc<AckPattern>>,
+    /// The value to set for the group's `share.auto.offset.reset`.
+    reset: Option<String>,
+    verbose: bool,
+    consumer: ClientConfig,
+}
+
+impl Request {
+    fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+        super::require(session, options, &["topic", "group-id"])?;
+        super::require_servers(session, options)?;
+        let max_messages = options.parsed::<i32>("max-messages")?.unwrap_or(-1);
+        let mode = options.value("acknowledgement-mode")?.unwrap_or("auto").to_lowercase();
+        let mode = match mode.as_str() {
+            "auto" => Mode::Auto,
+            "sync" => Mode::Sync,
+            "async" => Mode::Async,
+            other => return Err(Usage(format!("--acknowledgement-mode takes auto, sync or async, not '{other}'")).into()),
+        };
+        let pattern = options.value("ack-pattern")?.filter(|text| !text.is_empty()).map(AckPattern::parse).transpose()?.map(Arc::new);
+        if pattern.is_some() && mode == Mode::Auto {
+            return Err(Usage::new("--ack-pattern needs --acknowledgement-mode sync or async").into());
+        }
+        let reset = options.value("offset-reset-strategy")?.filter(|reset| !reset.is_empty()).map(str::to_lowercase);
+        let group = options.value("group-id")?.unwrap_or_default().to_owned();
+        let builder = connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
+        let builder = if pattern.is_some() { builder.flag("share.acknowledgement.mode", "explicit") } else { builder };
+        let consumer = builder.of_share_group().flag("group.id", &group).build().map_err(ConnectError::from)?;
+        session.warn_of_config(consumer.warnings());
+        Ok(Request {
+            topic: options.value("topic")?.unwrap_or_default().to_owned(),
+            group,
+            max_messages: u64::try_from(max_messages).ok(),
+            mode,
+            pattern,
+            reset,
+            verbose: options.has("verbose"),
+            consumer,
+        })
+    }
+
+    /// Returns whether enough records are acknowledged.
+    fn is_enough(&self, acknowledged: &Acknowledged) -> bool {
+        self.max_messages.is_some_and(|max| acknowledged.count.load(Ordering::Relaxed) >= max)
+    }
+}
+
+/// Counts the acknowledged records. The consumer's task updates it.
+#[derive(Default)]
+struct Acknowledged {
+    count: AtomicU64,
+    news: Notify,
+}
+
+fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let request = Request::read(session, options)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
+    let result = runtime.block_on(consume(session, &request));
+    // This does not wait for names that are still being resolved.
+    runtime.shutdown_background();
+    result
+}
+
+async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
+    let mut signals = Signals::listen().context("cannot listen for signals")?;
+    let consumer = tokio::select! {
+        consumer = connect::reach_or_begin::<ShareConsumer>(session, &request.consumer, None) => consumer.map_err(unwrapped)?,
+        exit = signals.next() => return Ok(exit),
+    };
+    let events = Events::start(session);
+    let teller = events.teller().clone();
+    teller.tell("startup_complete", json!({}));
+    let acknowledged = Arc::<Acknowledged>::default();
+    let (listening, counting) = (teller.clone(), Arc::clone(&acknowledged));
+    let pattern = request.pattern.clone();
+    consumer.set_acknowledgement_commit_callback(Some(Box::new(move |partition, stretches, outcome| {
+        let offsets: Vec<i64> = stretches.iter().flat_map(|(first, last)| *first..=*last).collect();
+        let count = offsets.len() as u64;
+        let place = json!({"topic": partition.topic, "partition": partition.partition, "count": count, "offsets": offsets});
+        let mut event = json!({"count": count, "partitions": [place], "success": outcome.is_ok()});
+        if let Err(error) = outcome {
+            event["error"] = json!(error.to_string());
+        }
+        if let Some(counts) = pattern.as_ref().map(|it| it.answered(partition.partition, &offsets))
+            && outcome.is_ok()
+        {
+            event["ackTypeCounts"] = json!(counts);
+        }
+        listening.tell("offsets_acknowledged", event);
+        // The count must change after the event is reported, because the last record ends the tool.
+        if outcome.is_ok() {
+            counting.count.fetch_add(count, Ordering::Relaxed);
+        }
+        counting.news.notify_one();
+    })));
+    let outcome = read(request, &consumer, &events, &acknowledged, &mut signals).await;
+    // Kafka has this event from 4.4 on.
+    if matches!(outcome, Ok(Some(_))) && !session.compat() {
+        teller.tell("shutdown_requested", json!({}));
+    }
+    if !events.is_broken() && outcome.is_ok() {
+        // No further poll acknowledges the records that were printed last.
+        consumer.commit_async();
+    }
+    tokio::select! {
+        () = consumer.close(CLOSE_WITHIN) => {}
+        // A second Ctrl-C ends the tool immediately.
+        _ = signals.next() => {}
+    }
+    teller.tell("shutdown_complete", json!({}));
+    drop(consumer);
+    events.finish(session)?;
+    match outcome {
+        Ok(exit) => Ok(exit.unwrap_or(Exit::SUCCESS)),
+        // Kafka's tool logs the error and exits with success.
+        Err(error) if session.compat() => {
+            session.warn_of(&unwrapped(error));
+            Ok(Exit::SUCCESS)
+        }
+        Err(error) => Err(unwrapped(error)),
+    }
+}
+
+/// Reads until enough records are acknowledged, the reader of the events is gone, or a signal
+/// comes. Returns the exit code of that signal.
+async fn read(
+    request: &Request,
+    consumer: &ShareConsumer,
+    events: &Events,
+    acknowledged: &Acknowledged,
+    signals: &mut Signals,
+) -> Result<Option<Exit>, ShareConsumerError> {
+    let teller = events.teller();
+    if let Some(reset) = &request.reset {
+        match signals.let_finish(Duration::from_secs(1), set_reset(request, consumer, reset)).await {
+            Ok(set) => set?,
+            Err(exit) => return Ok(Some(exit)),
+        }
+        teller.tell("offset_reset_strategy_set", json!({"offsetResetStrategy": reset}));
+    }
+    consumer.subscribe([request.topic.as_str()]);
+    loop {
+        let records = tokio::select! {
+            biased;
+            exit = signals.next() => return Ok(Some(exit)),
+            () = std::future::ready(()), if request.is_enough(acknowledged) || events.is_broken() => return Ok(None),
+            records = consumer.poll(POLL) => records?,
+            // The acknowledgement that this poll sent may have been the last one needed.
+            () = acknowledged.news.notified() => continue,
+        };
+        if records.is_empty() {
+            continue;
+        }
+        tell_records(teller, &records, request.verbose);
+        if let Some(pattern) = request.pattern.as_ref().filter(|_| !events.is_broken()) {
+            for it in &records {
+                consumer.acknowledge(it, pattern.choose(it.record.partition, it.record.offset))?;
+            }
+        }
+        match request.mode {
+            _ if events.is_broken() => return Ok(None),
+            Mode::Auto => {}
+            Mode::Sync => {
+                let outcomes = match signals.let_finish(CLOSE_WITHIN, consumer.commit_sync(CLOSE_WITHIN)).await {
+                    Ok(outcomes) => outcomes,
+                    Err(exit) => return Ok(Some(exit)),
+                };
+                for partition in outcomes.iter().filter(|(_, outcome)| outcome.is_err()).map(|(partition, _)| partition) {
+                    tracing::error!("Failed to commit offset synchronously for topic partition: {partition}");
+                }
+            }
+            Mode::Async => consumer.commit_async(),
+        }
+    }
+}
+
+async fn set_reset(request: &Request, consumer: &ShareConsumer, reset: &str) -> Result<(), ClientError> {
+    let group = ConfigResource::new(ConfigResourceType::Group, request.group.clone());
+    let set = AlterConfigOp { name: "share.auto.offset.reset".to_owned(), type_: AlterConfigOpType::Set, value: Some(reset.to_owned()) };
+    let admin = Admin::new(consumer.cluster().clone());
+    let altered = admin.incremental_alter_configs(&BTreeMap::from([(group.clone(), vec![set])]), false).await;
+    altered.into_values().collect()
+}
+
+fn tell_records(teller: &Teller, records: &[ShareRecord], verbose: bool) {
+    let mut offsets: BTreeMap<(&str, i32), Vec<i64>> = BTreeMap::new();
+    for ShareRecord { record, .. } in records {
+        offsets.entry((&*record.topic, record.partition)).or_default().push(record.offset);
+    }
+    let summary = |((topic, partition), mut offsets): ((&str, i32), Vec<i64>)| {
+        offsets.sort_unstable();
+        json!({"topic": topic, "partition": partition, "count": offsets.len(), "offsets": offsets})
+    };
+    let partitions: Vec<Value> = offsets.into_iter().map(summary).collect();
+    for ShareRecord { record, .. } in records.iter().filter(|_| verbose) {
+        super::tell_record(teller, record);
+    }
+    teller.tell("records_consumed", json!({"count": records.len(), "partitions": partitions}));
+}
