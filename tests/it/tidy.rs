@@ -1,5 +1,6 @@
 //! What the house promises of itself: who may use whom, and that nothing stale or left over is committed.
 
+mod broker_configs;
 mod imports;
 mod manual;
 mod platforms;
