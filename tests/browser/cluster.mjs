@@ -107,7 +107,7 @@ export const clusterSteps = {
     await hasRecords(page, ORDERS / 3);
     await visitor.fill({ Time: '2099-01-01T00:00' });
     await visitor.click('Search');
-    await visitor.sees('no records here');
+    await visitor.sees('No records in this range');
 
     await visitor.open('topics/orders');
     for (const [fields, hits] of [
@@ -246,7 +246,7 @@ export const clusterSteps = {
     assert.ok(!(await client.admin.listTopics()).includes('only-previewed'));
     await visitor.open('topics');
     await visitor.change('Create topic', { fields: { Name: 'made', Partitions: '2', Configs: 'retention.ms=3600000' }, command: /ottla topics create made/, look: 'create' });
-    await visitor.sees('no records here');
+    await visitor.sees('No records in this range');
     await visitor.change('Produce', { fields: { Key: 'k', Value: `{"n":${LARGEST}}`, Partition: '1', Headers: 'a=b' }, command: /produce/ });
     await visitor.row(`{"n":${LARGEST}}`).click();
     await visitor.change('Send again', { fields: {}, command: /made/ });
@@ -255,7 +255,7 @@ export const clusterSteps = {
     await hasRecords(page, 5);
 
     await visitor.click('Partitions');
-    await visitor.change('Add partitions', { fields: { 'Partitions in all': '3' }, command: /ottla topics alter made --partitions 3/ });
+    await visitor.change('Add partitions', { fields: { 'Total partitions': '3' }, command: /ottla topics alter made --partitions 3/ });
     await page.locator('tbody tr').nth(2).waitFor();
     await visitor.look('partitions');
     await visitor.change('Move', { fields: {}, command: /kafka-reassign-partitions/ });
@@ -268,7 +268,7 @@ export const clusterSteps = {
 
     await visitor.click('Records');
     await visitor.change('Delete records', { fields: {}, command: /kafka-delete-records/, confirm: 'made' });
-    await visitor.sees('no records here');
+    await visitor.sees('No records in this range');
     await visitor.change('Delete topic', { command: /ottla topics delete made/, confirm: 'made', look: 'delete' });
     await eventually('the topic is gone', async () => !(await client.admin.listTopics()).includes('made'));
   },
@@ -310,7 +310,7 @@ export const clusterSteps = {
     await visitor.sees('Disks', 'Source');
     await visitor.look('broker');
     await visitor.open('brokers');
-    await visitor.click('Configs of all');
+    await visitor.click('Cluster-wide configs');
     await visitor.change('Set a config', { fields: { Name: 'message.max.bytes', Value: '2000000' }, command: /ottla configs set broker-defaults/ });
     await visitor.row('2000000').waitFor();
   },

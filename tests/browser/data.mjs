@@ -7,7 +7,7 @@ export const LARGEST = '9223372036854775807';
 export const HOSTILE_GROUP = `${MARKUP}/?#%\u202egnp\u001b`;
 export const HOSTILE_GROUP_SHOWN = `${MARKUP}/?#%\\u202egnp\\u001b`;
 /** The disk of the machine may be full enough for a warning. */
-export const NO_PROBLEM = /The cluster is healthy|The cluster works, with 1 warning/;
+export const NO_PROBLEM = /The cluster is healthy|The cluster is running, with 1 warning/;
 export const ORDERS = 120;
 
 const CITIES = ['Lisbon', 'Oslo', 'Kyoto', 'Quito', 'Accra', 'Perth'];

@@ -39,14 +39,14 @@ export const platformSteps = {
     await visitor.fill({ Type: 'streams' });
     await visitor.row('packers').waitFor({ state: 'detached' });
     await visitor.row('CTAS_TOTALS').getByRole('link').first().click();
-    await visitor.sees('This group has read everything');
+    await visitor.sees('This group is caught up');
     await visitor.look('streams-group');
     await visitor.click('Members');
     await visitor.row('orders').getByText('0, 1').first().waitFor();
     await visitor.look('streams-members');
 
     await visitor.open('groups/packers');
-    await visitor.sees('This group has read everything');
+    await visitor.sees('This group is caught up');
     packer.kill();
     await visitor.sees('Empty');
     await client.send('orders', orders(8, 2));
@@ -116,7 +116,7 @@ export const platformSteps = {
     const third = Number(readFileSync(join(data, 'node-3/process-id'), 'utf8'));
     process.kill(third, 'SIGKILL');
     await visitor.row('Broker 3').getByText('Down').waitFor();
-    await visitor.sees('not preferred', 'silent for');
+    await visitor.sees('not preferred', 'no fetch for');
     await visitor.look('broker-down');
     await visitor.open('');
     await visitor.page.locator('.chip', { hasText: 'fragile' }).first().waitFor();

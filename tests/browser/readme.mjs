@@ -8,7 +8,7 @@ import { closeBrowser, Visitor } from './visitor.mjs';
 
 const SECONDS = 110;
 const PARTITIONS = 3;
-/** Records a second in each partition. */
+/** Records per second in each partition. */
 const RATES = { 'page-views': 240, orders: 60, payments: 45, shipments: 12 };
 /** Each group's topic, and the share of it that the group has read at a time. */
 const GROUPS = {

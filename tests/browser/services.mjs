@@ -20,7 +20,7 @@ export const serviceSteps = {
     await visitor.click('Compare versions');
     await page.locator('.added', { hasText: 'note' }).waitFor();
     await visitor.look('compare');
-    await visitor.click('Check a change');
+    await visitor.click('Test compatibility');
     await visitor.fill({ Schema: schema({ name: 'needed', type: 'int' }) });
     await visitor.click('Check');
     await visitor.sees('is not compatible');
@@ -77,9 +77,9 @@ export const serviceSteps = {
     await visitor.row('archive-dead').waitFor();
     await visitor.click('Offsets');
     await visitor.click('Dead letters');
-    await visitor.sees('1 dead letter waiting');
+    await visitor.sees('1 dead-letter record waiting');
     await visitor.look('dead-letters');
-    await visitor.change('Send back', { command: /connect/ });
+    await visitor.change('Resend', { command: /connect/ });
     await visitor.open('topics/archive');
     await visitor.row(MARKUP).nth(1).waitFor();
     await page.goBack();
@@ -134,7 +134,7 @@ export const serviceSteps = {
     assert.equal(await page.getByLabel('SQL', { exact: true }).inputValue(), 'SELECT * FROM READINGS EMIT CHANGES;');
     await visitor.fill({ SQL: 'DROP STREAM readings;' });
     await visitor.change('Run', { command: /DROP STREAM/, confirm: 'READINGS' });
-    await visitor.sees('There are none yet');
+    await visitor.sees('No streams or tables yet');
     await visitor.refused(async () => {
       await visitor.fill({ SQL: 'SELEC 1;' });
       await visitor.click('Run');

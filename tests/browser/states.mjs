@@ -18,7 +18,7 @@ export const stateSteps = {
       await visitor.dialog.getByRole('alert').getByText('read-only').first().waitFor();
       for (const [page, flag] of [['schemas', '--schema-registry'], ['connectors', '--connect']]) {
         await visitor.open(page);
-        await visitor.sees('Not set up', flag);
+        await visitor.sees('Not configured', flag);
       }
       await visitor.open('sql');
       await visitor.fill({ SQL: 'SELECT COUNT(*) AS n FROM orders' });
@@ -45,10 +45,10 @@ export const stateSteps = {
     await visitor.open('groups');
     await visitor.sees('There are no groups yet');
     await visitor.open('access');
-    await visitor.sees('This cluster cannot tell');
+    await visitor.sees('Not supported by this cluster');
     broker.child.kill('SIGKILL');
     await visitor.open('transactions');
-    await visitor.sees('No answer');
+    await visitor.sees('No response');
     await visitor.open('');
     await visitor.sees('The state of the cluster is unknown', 'This page shows the cluster as it was');
     await visitor.look('broker-gone');
@@ -66,7 +66,7 @@ export const stateSteps = {
     const visitor = await Visitor.of(await uiWith('--profile', PROD, '--profile', 'dev'));
     await visitor.open('topics');
     await visitor.change('Create topic', { fields: { Name: 'drafts' }, command: /--profile dev/, look: 'create-on-profile' });
-    await visitor.sees('no records here');
+    await visitor.sees('No records in this range');
     assert.equal(new URL(visitor.page.url()).search, '?cluster=dev');
     await visitor.fill({ Cluster: PROD });
     await visitor.sees('invoices', 'Read-only');
@@ -79,7 +79,7 @@ export const stateSteps = {
     const stranger = await Visitor.of(await uiWith('--login', '--profile', PROD, '--profile', 'dev'));
     await stranger.fill({ Cluster: PROD });
     await stranger.page.waitForURL(/cluster=prod/);
-    await stranger.sees('Use your Kafka user');
+    await stranger.sees('Use your Kafka credentials');
     await stranger.look('login-to-profile');
     await stranger.close();
     // A guard would also hold for a later broker on the same port.
@@ -104,10 +104,10 @@ export const stateSteps = {
     await visitor.row('alice').waitFor();
     await visitor.click('Log out');
     await logIn('alice', 'alice-secret');
-    await visitor.sees('You lack the right to see this');
+    await visitor.sees('Permission denied');
     await visitor.look('forbidden');
     await visitor.open('topics');
-    await visitor.sees('There is no topic that you may see');
+    await visitor.sees('No topics are visible with your permissions');
     await visitor.close();
   },
 
@@ -133,7 +133,7 @@ export const stateSteps = {
     }));
     await visitor.refused(async () => {
       await visitor.open('transactions');
-      await visitor.sees('A hanging transaction never ends', '9,223,372,036,854,775,807 records');
+      await visitor.sees('A hanging transaction never times out', '9,223,372,036,854,775,807 records');
       assert.deepEqual(await previewOf('transaction/abort', 'Abort'), { topic: 'payments', partition: 0, start: LARGEST, preview: true });
       await visitor.open('brokers');
       assert.deepEqual((await previewOf('brokers/reassign', 'Cancel')).moves, [{ topic: 'orders', partition: 2, replicas: null }]);

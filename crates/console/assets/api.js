@@ -50,11 +50,11 @@ async function post(route, request, signal, cluster = own) {
   });
   if (response.ok) return response;
   const answer = await response.json().catch(() => null);
-  throw new ApiError(answer?.problem ?? { kind: 'failed', message: `The console answered ${response.status}.`, advice: 'Read its log.' });
+  throw new ApiError(answer?.problem ?? { kind: 'failed', message: `The console returned HTTP ${response.status}.`, advice: 'Check its log.' });
 }
 
 function gone() {
-  return new ApiError({ kind: 'unreachable', message: 'The console does not answer.', advice: 'Check that ottla still runs.' });
+  return new ApiError({ kind: 'unreachable', message: 'The console is not responding.', advice: 'Check that ottla is still running.' });
 }
 
 /**
@@ -222,7 +222,7 @@ export const find = route('find');
  * @property {boolean} isTiered
  * @property {number|null} remoteBytes In the bucket. Apache Kafka does not tell it.
  * @property {Long|null} pending The records that are not uploaded yet, at most.
- * @property {number|null} rate Records a second.
+ * @property {number|null} rate Records per second.
  * @property {number[]} trend Up to 30 recent rates, the oldest first.
  * @property {number} readers Groups with offsets in it.
  * @property {Long|null} retentionMs "-1" is for ever.
@@ -423,7 +423,7 @@ export const exportRecords = async (request, signal) => {
  * @property {Long|null} lag
  * @property {number|null} lagSeconds The age of the oldest unread record.
  * @property {number|null} catchUpSeconds Null unless the lag shrinks.
- * @property {number|null} rate Records a second that it reads.
+ * @property {number|null} rate Records per second that it reads.
  * @property {'caught-up'|'active'|'blocked'|'stalled'|'stopped'|'inactive'|'unknown'} status As in `ottla lag`.
  * @property {string} label The state to show: `state`, or Running, Blocked, Stalled or Stopped.
  * @property {boolean} isStalled

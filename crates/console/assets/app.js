@@ -88,7 +88,7 @@ function Frame() {
   const logOut = () => api.logout({}).then(() => emit('loggedOut'), (error) => emit('notice', problemOf(error).message));
   const content = page
     ? h((name === undefined ? undefined : page[3]) ?? page[2], { key, name: name ?? '', tab })
-    : html`${heading('Not found')}${empty('The console has no page at this address', 'Press / to find what you are looking for.')}`;
+    : html`${heading('Not found')}${empty('This page does not exist', 'Press / to search.')}`;
   const [cluster, ...others] = (session.clusters.length > 0 ? session.bootstrap : session.cluster).split(',');
   const pages = PAGES.map(([it, title]) => ({ name: title, kind: 'page', address: href([it]) }));
   return html`

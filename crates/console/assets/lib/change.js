@@ -65,7 +65,7 @@ export function pairs(text = '') {
 
 /** Returns the text of a file. Bytes that are not UTF-8 are refused, because replacing them would change records. */
 async function textOf(/** @type {File} */ file) {
-  if (file.size > MAX_FILE_BYTES) throw mistake('The file has more than 16 MB.', 'Split it, or use kafka-console-producer.');
+  if (file.size > MAX_FILE_BYTES) throw mistake('The file is larger than 16 MB.', 'Split it, or use kafka-console-producer.');
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(await file.arrayBuffer());
   } catch {
@@ -100,7 +100,7 @@ const effectView = (effect) => html`
   ${effect.sentences.map((it) => html`<p class="sentence">${it}</p>`)}
   ${effect.warnings.map((it) => note('warning', it))}
   ${effect.table && table('Details', effect.table.rows, effect.table.columns.map((title, at) => [title, (row) => row[at], 'mono wrap']))}
-  ${effect.command && html`<h3>The same from a terminal</h3>${command(effect.command)}`}`;
+  ${effect.command && html`<h3>Equivalent command</h3>${command(effect.command)}`}`;
 
 /** @param {{route: import('../api.js').Change<any>, spec: Spec<any>}} props */
 function Dialog({ route, spec }) {
@@ -146,7 +146,7 @@ function Dialog({ route, spec }) {
       emit('notice', done.sentences.join(' '));
     } catch (error) {
       const problem = problemOf(error);
-      if (location.hash !== address) emit('notice', `${title} has failed. ${problem.message}`);
+      if (location.hash !== address) emit('notice', `${title} failed. ${problem.message}`);
       setRefusal(problem);
       setPlan(null);
       setApplying(false);

@@ -66,7 +66,7 @@ function Plot({ label, times, values, format, steps }) {
 export const chart = (series) => html`
   <figure class="chart">
     <figcaption>${series.label}</figcaption>
-    ${series.values.filter((it) => it !== null).length > 1 ? h(Plot, series) : html`<p class="plot waiting">The chart begins after a few samples.</p>`}
+    ${series.values.filter((it) => it !== null).length > 1 ? h(Plot, series) : html`<p class="plot waiting">The chart appears after a few samples.</p>`}
   </figure>`;
 
 /** @type {(values: number[], isBad: boolean) => View} */

@@ -29,7 +29,7 @@ export async function endless(signal, stream) {
     await stream(AbortSignal.any([signal, displaced.signal]));
   } catch (error) {
     if (!displaced.signal.aborted) throw error;
-    const message = `This has stopped, because ${MAX_STREAMS} newer live views or queries run in other tabs.`;
+    const message = `Stopped because ${MAX_STREAMS} newer live views or queries are running in other tabs.`;
     throw new ApiError({ kind: 'limit', message, advice: 'A browser has only six connections to a console without TLS. Start it again, and the oldest of them stops.' });
   } finally {
     channel.close();

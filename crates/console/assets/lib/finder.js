@@ -58,5 +58,5 @@ export function Finder({ pages, close }) {
     <ul id="hits" role="listbox" aria-label="Hits" hidden=${hits.length === 0}>
       ${hits.map((it, at) => html`<li id="hit-${at}" role="option" aria-selected=${at === chosen} onClick=${() => open(it)}><span>${it.name}</span><small>${it.kind}</small></li>`)}
     </ul>
-    ${hits.length === 0 && isCurrent && html`<p class="faint">Nothing has this in its name.</p>`}`);
+    ${hits.length === 0 && isCurrent && html`<p class="faint">No results.</p>`}`);
 }

@@ -18,7 +18,7 @@ const PARTIAL_MS = 500;
 export function problemOf(error) {
   if (!(error instanceof ApiError)) {
     reportError(error);
-    return { kind: 'failed', message: `The page has failed: ${error}`, advice: 'Reload it.' };
+    return { kind: 'failed', message: `Page error: ${error}`, advice: 'Reload the page.' };
   }
   if (error.kind === 'login') emit('loggedOut');
   return error;

@@ -70,7 +70,7 @@ export const empty = (title, advice, more) => html`<div class="empty"><strong>${
 /** @type {(label: string, text: string) => View} */
 export function copyButton(label, text) {
   // Only a secure context has a clipboard.
-  const copy = () => navigator.clipboard.writeText(text).then(() => emit('notice', 'Copied.'), () => emit('notice', 'The browser did not allow the copy.'));
+  const copy = () => navigator.clipboard.writeText(text).then(() => emit('notice', 'Copied.'), () => emit('notice', 'The browser denied clipboard access.'));
   return isSecureContext && html`<button type="button" class="quiet" aria-label=${label} title=${label} onClick=${copy}>${icon('copy')}</button>`;
 }
 
@@ -91,8 +91,8 @@ export const toggle = (label, isOn, take) => html`<label class="toggle"><input t
 
 /** @type {Record<import('../api.js').ProblemKind, string>} */
 const TITLES = {
-  login: 'The session has ended', denied: 'You lack the right to see this', readOnly: 'This console is read-only', unreachable: 'No answer', absent: 'Not set up',
-  unsupported: 'This cluster cannot tell', notFound: 'Not found', limit: 'Past a limit', invalid: 'This request is not valid', failed: 'This has failed',
+  login: 'The session has ended', denied: 'Permission denied', readOnly: 'This console is read-only', unreachable: 'No response', absent: 'Not configured',
+  unsupported: 'Not supported by this cluster', notFound: 'Not found', limit: 'Limit exceeded', invalid: 'Invalid request', failed: 'Request failed',
 };
 
 /**
@@ -110,7 +110,7 @@ export function loaded({ data, problem, reload }, view) {
   }
   const { ageMs = 0, stale, gaps = [] } = /** @type {Partial<import('../api.js').Freshness>} */ (data);
   const cause = problem ?? stale;
-  const age = problem ? 'This page shows its last answer.' : `This page shows the cluster as it was ${millis(ageMs)} ago.`;
+  const age = problem ? 'This page shows the last data received.' : `This page shows the cluster as it was ${millis(ageMs)} ago.`;
   return html`
     ${cause && html`<div role="alert">${note('problem', cause.message, `${cause.advice} ${age}`)}</div>`}
     ${view(data)}

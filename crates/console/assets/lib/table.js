@@ -51,7 +51,7 @@ export function pager(total, name = 'page') {
   const [page, last] = [first / PAGE_ROWS + 1, Math.max(1, Math.ceil(total / PAGE_ROWS))];
   return html`
     <div class="pager">
-      <span>${first < total ? `${count(first + 1)}–${count(Math.min(total, first + PAGE_ROWS))}` : 'Past the last'} of ${count(total)}</span>
+      <span>${first < total ? `${count(first + 1)}–${count(Math.min(total, first + PAGE_ROWS))}` : 'No more rows'} of ${count(total)}</span>
       <button disabled=${page === 1} onClick=${() => go(hereWith({ [name]: Math.min(last, page - 1) }))}>Previous</button>
       <button disabled=${page >= last} onClick=${() => go(hereWith({ [name]: page + 1 }))}>Next</button>
     </div>`;
@@ -86,7 +86,7 @@ export const paging = () => ({
  */
 export function listTable(label, { rows, total, all }, columns, none) {
   if (all === 0) return none;
-  if (total === 0) return empty('Nothing matches', `The list has ${count(all)} in all. Change the search to see them.`);
+  if (total === 0) return empty('Nothing matches', `Clear the search to see all ${count(all)}.`);
   return html`${table(label, rows, columns)}${pager(total)}`;
 }
 

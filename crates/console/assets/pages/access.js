@@ -42,8 +42,8 @@ const addAcl = (topic) => change(api.createAcls, {
     { name: 'permission', label: 'Permission', choices: worded(['ALLOW', 'DENY']), isHalf: true },
     { name: 'operation', label: 'Operation', choices: worded([...OPERATIONS, 'ALL']), isHalf: true },
     { name: 'resourceType', label: 'Resource', choices: worded(RESOURCES), isHalf: true },
-    { name: 'pattern', label: 'Match', choices: { LITERAL: 'The whole name', PREFIXED: 'Its beginning' }, isHalf: true, when: (it) => it.resourceType !== 'CLUSTER' },
-    { name: 'name', label: 'Name', value: topic, hint: 'As a whole name, * matches all.', when: (it) => it.resourceType !== 'CLUSTER' },
+    { name: 'pattern', label: 'Match', choices: { LITERAL: 'Literal', PREFIXED: 'Prefixed' }, isHalf: true, when: (it) => it.resourceType !== 'CLUSTER' },
+    { name: 'name', label: 'Name', value: topic, hint: 'The literal name * matches every resource.', when: (it) => it.resourceType !== 'CLUSTER' },
   ],
   request: ({ principal, host, permission, operation, resourceType, pattern, name }) => ({
     acls: [{
@@ -74,7 +74,7 @@ export function Acls({ topic }) {
 function Verdict({ question }) {
   return loaded(useLoad(api.may, question, true), ({ isAllowed, sentences, rules }) => html`
     <div role="status">${note(isAllowed ? 'ok' : 'problem', isAllowed ? 'Allowed' : 'Denied', sentences.join(' '))}</div>
-    ${rules.length > 0 && table('The ACLs that decide', rules, ACL_COLUMNS)}`);
+    ${rules.length > 0 && table('Matching ACLs', rules, ACL_COLUMNS)}`);
 }
 
 function Check() {
@@ -93,7 +93,7 @@ function Check() {
       <span>from</span><input name="host" aria-label="Host" placeholder="any host" defaultValue=${param('host')} />
       <button class="primary">Check</button>
     </form>
-    ${param('principal') ? h(Verdict, { question, key: `${location.hash} verdict` }) : empty('Ask what a user may do', 'The answer names the ACLs that decide.')}`;
+    ${param('principal') ? h(Verdict, { question, key: `${location.hash} verdict` }) : empty('Check the permissions of a user', 'The result lists the ACLs that allow or deny the operation.')}`;
 }
 
 function Users() {
@@ -136,7 +136,7 @@ const setQuota = (quota) => change(api.alterQuotas, {
   title: 'Set a quota',
   verb: 'Set',
   fields: [
-    { name: 'user', label: 'User', isOptional: true, isHalf: true, hint: `${DEFAULT} stands for all.`, when: () => !quota },
+    { name: 'user', label: 'User', isOptional: true, isHalf: true, hint: `${DEFAULT} sets the default quota.`, when: () => !quota },
     { name: 'client-id', label: 'Client id', isOptional: true, isHalf: true, when: () => !quota },
     { name: 'name', label: 'Quota', choices: quota ? [quota.name] : QUOTAS, isHalf: true },
     { name: 'value', label: 'Limit', value: quota && String(quota.value), isHalf: true },
@@ -157,8 +157,8 @@ function Quotas() {
       const quotas = rows.flatMap(({ entity, values }) => Object.entries(values).map(([name, value]) => ({ entity, name, value })));
       const quota = quotas.find((it) => idOf(it) === param('of'));
       return html`
-        ${quotas.length === 0 ? empty('There are no quotas', 'Every client may use as much of the brokers as it can.') : pagedTable('Quotas', quotas, [
-          ['For', (it) => commas(Object.entries(it.entity).map(([kind, name]) => html`${faint(kind)} <strong>${name ?? DEFAULT}</strong>`)), 'main'],
+        ${quotas.length === 0 ? empty('There are no quotas', 'Clients are not throttled.') : pagedTable('Quotas', quotas, [
+          ['Entity', (it) => commas(Object.entries(it.entity).map(([kind, name]) => html`${faint(kind)} <strong>${name ?? DEFAULT}</strong>`)), 'main'],
           ['Quota', (it) => it.name, 'mono'],
           ['Limit', (it) => count(it.value), 'number'],
           ['Actions', (it) => html`${rowAction('set-quota', 'Edit', idOf(it))}${rowAction('remove-quota', 'Remove', idOf(it))}`, 'end'],

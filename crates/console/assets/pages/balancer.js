@@ -21,9 +21,9 @@ export function balancer({ state: name, message, advice, moving, planned, ended,
   const moves = [...moving, ...planned, ...[...ended].reverse()];
   return section('Balancer', html`
     ${note(TROUBLED.includes(name) ? 'problem' : ['advising', 'paused', 'absent'].includes(name) ? 'warning' : 'ok', message, advice)}
-    ${unmended.map((it) => note('warning', `Not mended: ${it.message}`, it.advice))}
+    ${unmended.map((it) => note('warning', `Not fixed: ${it.message}`, it.advice))}
     ${notes.map((it) => note('warning', `Note: ${it}`))}
-    ${moves.length > 0 && pagedTable('Moves of the balancer', moves, [
+    ${moves.length > 0 && pagedTable('Balancer moves', moves, [
       ['Topic', (it) => link('topics', it.topic), 'main'],
       ['Partition', (it) => it.partition, 'number'],
       ['Replicas', (it) => `${it.replicas.join(', ')} → ${destinations(it)}`, 'wide'],

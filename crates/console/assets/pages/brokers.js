@@ -20,8 +20,8 @@ export const elect = (topic = '', partition = '') => change(api.elect, {
   title: 'Elect leaders',
   verb: 'Elect',
   fields: [
-    { name: 'type', label: 'Election', choices: { preferred: 'Preferred: the first replica leads again', unclean: 'Unclean: a replica that lacks records may lead' } },
-    { name: 'topic', label: 'Topic', value: topic, example: 'All that need it', isOptional: true, isHalf: true },
+    { name: 'type', label: 'Election', choices: { preferred: 'Preferred: the first replica becomes leader', unclean: 'Unclean: an out-of-sync replica may become leader' } },
+    { name: 'topic', label: 'Topic', value: topic, example: 'All eligible', isOptional: true, isHalf: true },
     { name: 'partition', label: 'Partition', value: partition, example: 'All', isOptional: true, isHalf: true },
   ],
   request: (it) => ({ type: /** @type {'preferred'|'unclean'} */ (it.type), topic: it.topic.trim() || undefined, partition: maybeWhole(it.partition) }),
@@ -57,13 +57,13 @@ const stateOf = (/** @type {api.Broker} */ { isUp }) => state(isUp === null ? 'U
 
 /** @param {{role: string, lastFetchMs: number|null}} node */
 const role = ({ role: name, lastFetchMs }) => html`
-  ${badge(words(name), name === 'leader' ? 'ok' : 'plain')}${(lastFetchMs ?? 0) > SILENT_MS && badge(`silent for ${millis(lastFetchMs)}`, 'warning')}`;
+  ${badge(words(name), name === 'leader' ? 'ok' : 'plain')}${(lastFetchMs ?? 0) > SILENT_MS && badge(`no fetch for ${millis(lastFetchMs)}`, 'warning')}`;
 
 const stored = (/** @type {api.Broker} */ { disks }) => bytes(disks.length === 0 ? null : disks.reduce((sum, it) => sum + it.bytes, 0));
 
 export function Brokers() {
   const load = useLoad(api.brokers, {});
-  const actions = html`<a class="button" href=${href(['brokers', ''])}>Configs of all</a>${action('elect', 'Elect leaders')}${action('move', 'Move partitions')}`;
+  const actions = html`<a class="button" href=${href(['brokers', ''])}>Cluster-wide configs</a>${action('elect', 'Elect leaders')}${action('move', 'Move partitions')}`;
   return html`
     ${heading(html`Brokers <small>${load.data?.rows.length}</small>`, actions)}
     ${loaded(load, ({ rows, quorum, features, moves, balancer: status }) => html`
@@ -77,7 +77,7 @@ export function Brokers() {
         ['Stored', stored, 'number'],
         ['Disks', (it) => it.disks.map(room), 'number wide'],
       ])}
-      ${moves.length > 0 && section('Moves under way', pagedTable('Moves', moves, [
+      ${moves.length > 0 && section('Reassignments in progress', pagedTable('Moves', moves, [
         ['Topic', (it) => link('topics', it.topic), 'main'],
         ['Partition', (it) => it.partition, 'number'],
         ['Replicas', (it) => it.replicas.join(', '), 'wide'],
@@ -106,12 +106,12 @@ export function Brokers() {
 export function Broker({ name }) {
   const broker = useLoad(api.brokers, {}).data?.rows.find((it) => String(it.id) === name);
   return html`
-    ${heading(name ? html`Broker ${name}${broker && stateOf(broker)}` : 'Configs of all brokers', null, 'Brokers')}
+    ${heading(name ? html`Broker ${name}${broker && stateOf(broker)}` : 'Cluster-wide broker configs', null, 'Brokers')}
     ${broker && figures([
       ['Address', broker.address ?? UNKNOWN], ['Rack', broker.rack ?? UNKNOWN], ['Leaders', count(broker.leaders)], ['Replicas', count(broker.replicas)], ['Stored', stored(broker)],
     ])}
     ${broker && broker.disks.length > 0 && section('Disks', table('Disks', broker.disks, [
-      ['Directory', (it) => it.path, 'mono main'], ['Stored', (it) => bytes(it.bytes), 'number'], ['Room', room, 'number'],
+      ['Directory', (it) => it.path, 'mono main'], ['Stored', (it) => bytes(it.bytes), 'number'], ['Disk space', room, 'number'],
     ]))}
     ${section('Configs', h(Configs, { resource: 'broker', name }))}`;
 }

@@ -44,7 +44,7 @@ export function Configs({ resource, name }) {
     ${loaded(load, ({ rows }) => {
       const found = rows.filter((it) => it.name.includes(param('search').trim().toLowerCase())).sort((a, b) => rank(a) - rank(b));
       return html`
-        ${found.length === 0 ? empty(rows.length === 0 ? 'No config is set here' : 'Nothing matches') : pagedTable('Configs', found, [
+        ${found.length === 0 ? empty(rows.length === 0 ? 'No config overrides' : 'Nothing matches') : pagedTable('Configs', found, [
           ['Name', (it) => (it.isOwn ? html`<strong>${it.name}</strong>` : it.name), 'mono wrap'],
           ['Value', shown, 'mono main'],
           ['Source', (it) => (it.isOwn ? badge('Set here', 'ok') : faint(words(it.source).replace(/ config$/, ''))), 'wide'],

@@ -15,7 +15,7 @@ import { listTable, pagedTable, paging, searchBar, table } from '../lib/table.js
 
 const SOURCE_TABS = { tasks: 'Tasks', ledger: 'Ledger', config: 'Config', offsets: 'Offsets' };
 const TABS = { ...SOURCE_TABS, 'dead-letters': 'Dead letters' };
-const LOCKED = 'Connector configs name files and hosts, so the console changes them only with --allow-connectors, or ui.allow.connectors=true beside a broker.';
+const LOCKED = 'Connectors can access files and hosts, so changing them requires --allow-connectors, or ui.allow.connectors=true with ottla serve.';
 
 const refusal = () => (session.allowsConnectors ? undefined : LOCKED);
 const shortClass = (/** @type {string} */ it) => it.slice(it.lastIndexOf('.') + 1);
@@ -48,10 +48,10 @@ async function validated(request) {
 function Keys({ plugin }) {
   const { data } = useLoad(api.validateConnector, { connector: 'new-connector', changes: { 'connector.class': plugin } }, true);
   return data && html`
-    <details><summary>The keys of ${shortClass(plugin)}</summary>
+    <details><summary>Settings of ${shortClass(plugin)}</summary>
       ${table('Keys', data.keys.toSorted((a, b) => Number(b.isRequired) - Number(a.isRequired)), [
         ['Key', (it) => html`${it.name}${it.isRequired && faint(' required')}`, 'mono wrap'],
-        ['Meaning', (it) => html`${it.doc} ${it.default && faint(`Default: ${it.default}`)}`, 'main'],
+        ['Description', (it) => html`${it.doc} ${it.default && faint(`Default: ${it.default}`)}`, 'main'],
       ])}
     </details>`;
 }
@@ -66,7 +66,7 @@ function Create() {
     fields: [
       { name: 'connector', label: 'Name', isHalf: true },
       { name: 'plugin', label: 'Class', choices: Object.fromEntries(plugins.map((it) => [it.class, shortClass(it.class)])), isHalf: true },
-      { name: 'config', label: 'Config', type: 'area', example: 'topics=orders', hint: 'One name=value on each line.', isOptional: true },
+      { name: 'config', label: 'Config', type: 'area', example: 'topics=orders', hint: 'One name=value per line.', isOptional: true },
     ],
     help: ({ plugin }) => h(Keys, { plugin, key: plugin }),
     request: async ({ connector, plugin, config }) =>
@@ -122,7 +122,7 @@ function edit({ connector: { name: connector }, config }) {
 /** @type {(who: string, trace: string|null, isFailed: boolean) => import('../lib/html.js').View} */
 const traceView = (who, trace, isFailed) => trace && html`
   ${note('problem', `${who} ${isFailed ? 'has failed' : 'has a problem'}.`, trace.split('\n')[0])}
-  ${trace.trim().includes('\n') && html`<details><summary>The whole trace</summary><pre class="code" tabindex="0">${trace}</pre></details>`}`;
+  ${trace.trim().includes('\n') && html`<details><summary>Full stack trace</summary><pre class="code" tabindex="0">${trace}</pre></details>`}`;
 
 /** @type {(who: string, part: api.Troubles & {state: string}) => import('../lib/html.js').View} */
 const troubleView = (who, { trace, lastError, state: now }) =>
@@ -149,9 +149,9 @@ const sighting = (/** @type {api.Sighting} */ it) => html`${moment(it.timeMs)}${
 
 /** @param {Answer} answer */
 const ledgerTab = ({ connector, ledger, snapshots }) => html`
-  ${ledger.length === 0 ? empty(connector.isJar ? 'A connector from a jar has no ledger' : 'The worker tells of no data that was changed or missed', "Only ottla's workers keep a ledger.") : pagedTable('Ledger', ledger, [
+  ${ledger.length === 0 ? empty(connector.isJar ? 'Java connectors have no ledger' : 'The worker reports no altered or missed data', "Only ottla's workers keep a ledger.") : pagedTable('Ledger', ledger, [
     ['Table and column', (it) => (it.column === null ? it.table : `${it.table}.${it.column}`), 'mono wrap'],
-    ['Problem and cure', (it) => html`<strong>${it.problem}</strong><div>${it.cure}</div>`, 'main'],
+    ['Problem and fix', (it) => html`<strong>${it.problem}</strong><div>${it.cure}</div>`, 'main'],
     ['Count', (it) => count(it.count), 'number'],
     ['First', (it) => sighting(it.first), 'mono wrap wide'],
     ['Last', (it) => sighting(it.last), 'mono wrap wide'],
@@ -166,11 +166,11 @@ const ledgerTab = ({ connector, ledger, snapshots }) => html`
 function DeadLetters({ connector }) {
   return loaded(useLoad(api.deadLetters, { connector }, true), ({ topic, waiting, causes, notes }) => html`
     <div class="bar">
-      <span>${counted(waiting, 'dead letter')} waiting in ${link('topics', topic)}</span><span class="spacer"></span>
-      ${action('replay', 'Send back', { refusal: waiting === 0 ? 'None is waiting.' : undefined })}
+      <span>${counted(waiting, 'dead-letter record')} waiting in ${link('topics', topic)}</span><span class="spacer"></span>
+      ${action('replay', 'Resend', { refusal: waiting === 0 ? 'There are no records to resend.' : undefined })}
     </div>
     ${notes.map((it) => note('warning', it))}
-    ${causes.length === 0 ? empty('No dead letter is waiting') : pagedTable('Causes', causes, [
+    ${causes.length === 0 ? empty('No dead-letter records to resend') : pagedTable('Causes', causes, [
       ['Cause', (it) => html`<strong>${it.cause}</strong>${it.message !== it.cause && html`<div class="faint">${it.message}</div>`}`, 'main'],
       ['Stage', (it) => words(it.stage), 'wide'],
       ['Records', (it) => count(it.count), 'number'],
@@ -194,7 +194,7 @@ function content(answer, tab) {
       : pagedTable('Offsets', offsets, [['Partition', (it) => it.partition, 'mono main'], ['Offset', (it) => it.offset, 'mono main']]);
   }
   return connector.deadLetterTopic === null
-    ? empty('This connector keeps no dead letters', 'With errors.tolerance=all and errors.deadletterqueue.topic.name, a sink puts the records that fail into a topic.')
+    ? empty('This connector has no dead-letter queue', 'With errors.tolerance=all and errors.deadletterqueue.topic.name, a sink writes failed records to a topic.')
     : h(DeadLetters, { connector: connector.name });
 }
 
@@ -221,13 +221,13 @@ export function Connector({ name, tab }) {
     ${loaded(load, (it) => html`
       ${troubleView('The connector', it.connector)}
       ${it.connector.tasks.map((task) => troubleView(`Task ${task.id}`, task))}
-      ${it.ledger.length > 0 && current !== 'ledger' && note('warning', 'This connector has changed or missed data.', 'Its ledger has the cure for each table and column.')}
+      ${it.ledger.length > 0 && current !== 'ledger' && note('warning', 'This connector has changed or missed data.', 'The Ledger tab shows the fix for each table and column.')}
       ${figures([['Class', classOf(it.connector)], ['Tasks running', running(it.connector)], ...delays(it.connector)])}
       ${tabs(['connectors', name], it.connector.type === 'source' ? SOURCE_TABS : TABS, current)}
       <div key=${current}>${content(it, current)}</div>
       ${dialogs({
         pause: control('pause'), resume: control('resume'), stop: control('stop'), restart: control('restart'), delete: control('delete'),
         edit: () => edit(it),
-        replay: () => change(api.replay, { title: 'Send the dead letters back', verb: 'Send back', request: () => ({ connector: name }) }),
+        replay: () => change(api.replay, { title: 'Resend dead-letter records', verb: 'Resend', request: () => ({ connector: name }) }),
       })}`)}`;
 }

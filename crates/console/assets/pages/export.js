@@ -11,8 +11,8 @@ import { emit } from '../lib/state.js';
 
 const KINDS = /** @type {const} */ ([
   ['stored', 'JSON with the stored bytes', 'Import restores the records exactly.'],
-  ['decoded', 'Decoded JSON', 'What a schema or a format decodes is JSON in each line, for jq and other programs.'],
-  ['csv', 'CSV', 'Decoded, for a spreadsheet. Text that it would take for a formula gets an apostrophe in front.'],
+  ['decoded', 'Decoded JSON', 'One decoded record per line, for jq and other programs.'],
+  ['csv', 'CSV', 'Decoded, for a spreadsheet. Text that looks like a formula is prefixed with an apostrophe.'],
 ]);
 
 /** @param {{scan: api.Scan}} props */
@@ -27,13 +27,13 @@ export function Export({ scan }) {
     setTimeout(() => URL.revokeObjectURL(anchor.href), 60_000);
     close();
     emit('notice', [
-      `${name} has ${counted(records, 'record')}.`, undecoded > 0 && `${counted(undecoded, 'record')} could not be decoded, and kept the stored bytes.`,
-      isCut && 'More remain than fit into one file: ottla copy takes them all.',
+      `${name} has ${counted(records, 'record')}.`, undecoded > 0 && `${counted(undecoded, 'record')} could not be decoded; the file has the raw bytes.`,
+      isCut && 'The export limit was reached. Use ottla copy to export all records.',
     ].filter(Boolean).join(' '));
   });
   return modal('Export records', 'change', close, html`
     <form onSubmit=${submitted(save)}>
-      <h2>Export ${scan.filter ? 'what the search finds' : 'records'}</h2>
+      <h2>Export ${scan.filter ? 'search results' : 'records'}</h2>
       <fieldset>${KINDS.map(([kind, title, hint]) => html`
         <div class="field">
           <label class="toggle field"><input type="radio" name="as" checked=${kind === as} aria-describedby="${kind}-hint" onChange=${() => setAs(kind)} />${title}</label>

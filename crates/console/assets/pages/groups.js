@@ -43,7 +43,7 @@ export function Groups() {
   const type = choiceParam('type', /** @type {const} */ (['', 'classic', 'consumer', 'share', 'streams']));
   const internal = param('internal') !== '';
   const load = useLoad(api.groups, { ...paging(), type: type || undefined, internal });
-  const none = empty('There are no groups yet', 'A group appears when a consumer with a group.id joins it. Looking at records here joins none.');
+  const none = empty('There are no groups yet', 'A group appears when a consumer with a group.id joins it. Browsing records in the console does not create one.');
   return html`
     ${heading(html`Groups <small>${load.data && count(load.data.all)}</small>`)}
     ${searchBar('Search groups', html`
@@ -55,12 +55,12 @@ export function Groups() {
 /** @param {Answer} answer */
 function progress({ group: { status, lag, lagSeconds, keepsUp, catchUpSeconds }, offsets }) {
   if (lag === null) return null;
-  if (status === 'caught-up') return offsets.every((it) => it.deleted === '0') && note('ok', 'This group has read everything.');
+  if (status === 'caught-up') return offsets.every((it) => it.deleted === '0') && note('ok', 'This group is caught up.');
   const behind = `${counted(lag, 'record')}${lagSeconds ? ` and ${seconds(lagSeconds)}` : ''} behind`;
   if (status === 'inactive') return note('warning', `This group has no members, and is ${behind}.`, 'Start its consumers, or delete it if nobody needs it.');
   if (status !== 'active') return null;
-  if (keepsUp) return note('ok', 'This group keeps up.');
-  return catchUpSeconds === null ? null : note('ok', `This group is ${behind}, and catches up in about ${seconds(catchUpSeconds)}.`);
+  if (keepsUp) return note('ok', 'This group is keeping up.');
+  return catchUpSeconds === null ? null : note('ok', `This group is ${behind}, and will catch up in about ${seconds(catchUpSeconds)}.`);
 }
 
 /** @param {Answer} answer */
@@ -96,7 +96,7 @@ function NextRecord({ topic, partition, offset }) {
 
 /** @param {Answer} answer */
 function lagTab({ group, offsets, members, history: { times, lags, seconds: ages } }) {
-  if (offsets.length === 0) return empty('This group has no offsets', 'They appear when a member commits. A reset can also give it some.');
+  if (offsets.length === 0) return empty('This group has no offsets', 'Offsets appear after a commit or an offset reset.');
   const [oldest] = offsets.filter((it) => it.firstUnread !== null && it.lag && it.lag !== '0').sort((a, b) => (b.lagSeconds ?? 0) - (a.lagSeconds ?? 0));
   const isStill = group.isStalled || (group.members === 0 && group.status !== 'active');
   const clients = new Map(members.map((it) => [it.id, it.clientId]));
@@ -121,7 +121,7 @@ function lagTab({ group, offsets, members, history: { times, lags, seconds: ages
 
 /** @param {Answer} answer */
 const membersTab = ({ members }) => (members.length === 0
-  ? empty('This group has no members', 'Its offsets can be reset while none runs.')
+  ? empty('This group has no members', 'You can reset its offsets while no consumer is running.')
   : pagedTable('Members', members, [
     ['Client', (it) => it.clientId, 'wrap'],
     ['Host', (it) => it.host.replace(/^\//, ''), 'mono wide'],
@@ -131,7 +131,7 @@ const membersTab = ({ members }) => (members.length === 0
 
 /** @param {Answer} answer */
 function reset({ group: { name, type } }) {
-  const targets = { earliest: 'The beginning', latest: 'The end', time: 'A time', ...(type !== 'share' && { offset: 'An offset', shift: 'Forward or back' }) };
+  const targets = { earliest: 'The beginning', latest: 'The end', time: 'A time', ...(type !== 'share' && { offset: 'An offset', shift: 'A relative offset' }) };
   return change(api.resetOffsets, {
     title: 'Reset offsets',
     verb: 'Reset',
@@ -141,8 +141,8 @@ function reset({ group: { name, type } }) {
       { name: 'time', label: 'Local time', type: 'datetime-local', isHalf: true, when: (it) => it.to === 'time' },
       { name: 'offset', label: 'Offset', isHalf: true, when: (it) => it.to === 'offset' },
       { name: 'shift', label: 'Records', example: '-100 goes back', isHalf: true, when: (it) => it.to === 'shift' },
-      { name: 'topic', label: 'Topic', example: 'All in which it has offsets', isOptional: true },
-      { name: 'partitions', label: 'Partitions', example: 'All, or such as 0, 2', isOptional: true, when: (it) => it.topic.trim() !== '' },
+      { name: 'topic', label: 'Topic', example: 'All with committed offsets', isOptional: true },
+      { name: 'partitions', label: 'Partitions', example: 'All, or a list such as 0, 2', isOptional: true, when: (it) => it.topic.trim() !== '' },
     ],
     request: (it) => ({
       group: name, to: /** @type {keyof typeof targets} */ (it.to), topic: it.topic.trim() || undefined, partitions: it.topic.trim() ? wholes(it.partitions) : undefined,
@@ -161,7 +161,7 @@ export function Group({ name, tab }) {
     ${loaded(load, (it) => html`
       ${diagnosis(it)}
       ${figures([
-        ['Lag', count(it.group.lag)], ['Behind', seconds(it.group.lagSeconds)], ['Reads a second', rate(it.group.rate)],
+        ['Lag', count(it.group.lag)], ['Behind', seconds(it.group.lagSeconds)], ['Reads per second', rate(it.group.rate)],
         ['Catches up in', seconds(it.group.catchUpSeconds)], ['Members', count(it.group.members)], ['Type', it.group.type],
       ])}
       ${tabs(['groups', name], TABS, current)}

@@ -15,7 +15,7 @@ export function Login({ problem, admit }) {
   }));
   const fields = hasUsers
     ? html`
-      <p>Use your Kafka user. You see and change what its ACLs allow.</p>
+      <p>Use your Kafka credentials. Your ACLs determine what you can see and change.</p>
       ${clusterChoice()}
       <div class="field"><label for="user">User</label><input id="user" name="user" autocomplete="username" autocapitalize="off" required autofocus /></div>
       <div class="field"><label for="password">Password</label><input id="password" name="password" type="password" autocomplete="current-password" required /></div>`

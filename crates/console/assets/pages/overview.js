@@ -21,7 +21,7 @@ function diagnosis({ checks, status, stale, isPartial }) {
   /** @type {[api.Status, string]} */
   let [tone, verdict] = ['ok', 'The cluster is healthy'];
   if (status === 'unknown') [tone, verdict] = ['unknown', isPartial ? 'Checking the cluster…' : 'No problem found, but some checks could not run'];
-  if (warnings.length > 0) [tone, verdict] = ['warning', `The cluster works, with ${counted(warnings.length, 'warning')}`];
+  if (warnings.length > 0) [tone, verdict] = ['warning', `The cluster is running, with ${counted(warnings.length, 'warning')}`];
   if (problems.length > 0) [tone, verdict] = ['problem', `${counted(problems.length, 'problem')} ${problems.length === 1 ? 'needs' : 'need'} attention`];
   if (stale) [tone, verdict] = ['problem', 'The state of the cluster is unknown'];
   const links = (/** @type {api.Finding} */ it) => it.links.map((to) => html` <a class="chip" href=${linkTo(to)}>${to.page === 'broker' ? `Broker ${to.name}` : to.name || words(to.page)}</a>`);
@@ -38,7 +38,7 @@ function diagnosis({ checks, status, stale, isPartial }) {
 
 /** @param {Answer} answer */
 const activity = ({ history, busiest, furthestBehind, groups }) => html`
-  ${chart({ label: 'Records a second', times: history.times, values: history.rates, format: compact })}
+  ${chart({ label: 'Records per second', times: history.times, values: history.rates, format: compact })}
   <div class="columns">
     ${section('Busiest topics', table('Busiest topics', busiest, [
       ['Topic', (it) => link('topics', it.name), 'main'],
@@ -46,7 +46,7 @@ const activity = ({ history, busiest, furthestBehind, groups }) => html`
       ['Records/s', (it) => trend(rate(it.rate), it.trend), 'number'],
     ]))}
     ${section('Groups furthest behind', furthestBehind.length === 0
-      ? empty(groups === 0 ? 'No group reads yet' : 'No group is behind')
+      ? empty(groups === 0 ? 'No consumer groups yet' : 'No group is behind')
       : table('Groups furthest behind', furthestBehind, [
         ['Group', (it) => link('groups', it.name), 'main'],
         ['Behind', (it) => seconds(it.lagSeconds), 'number wide'],
@@ -61,7 +61,7 @@ export function Overview() {
     ${loaded(load, (it) => html`
       ${diagnosis({ ...it, stale: load.problem ?? it.stale })}
       ${figures([
-        ['Records a second', rate(it.rate)], ['Brokers', count(it.brokers)], ['Topics', count(it.topics)],
+        ['Records per second', rate(it.rate)], ['Brokers', count(it.brokers)], ['Topics', count(it.topics)],
         ['Partitions', count(it.partitions), it.internalPartitions > 0 && `and ${count(it.internalPartitions)} internal`], ['Groups', count(it.groups)], ['On disk', bytes(it.bytes)],
       ])}
       ${it.topics === 0 ? noTopics() : activity(it)}`)}`;

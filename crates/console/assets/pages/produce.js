@@ -49,8 +49,8 @@ function Produce({ topic }) {
     fields: [
       ...partFields('key', blank(data?.key, keyFormat)),
       ...partFields('value', blank(data?.value, valueFormat)),
-      { name: 'partition', label: 'Partition', example: 'Where the key lies', isOptional: true, isHalf: true },
-      { name: 'headers', label: 'Headers', type: 'area', hint: 'One name=value on each line.', isOptional: true },
+      { name: 'partition', label: 'Partition', example: 'Chosen by key', isOptional: true, isHalf: true },
+      { name: 'headers', label: 'Headers', type: 'area', hint: 'One name=value per line.', isOptional: true },
     ],
     request: (it) => ({
       topic, partition: maybeWhole(it.partition), key: it.key === '' ? null : input(it.key, it.keyAs), value: input(it.value, it.valueAs),
@@ -66,9 +66,9 @@ export const importFile = (topic) => change(api.importRecords, {
   title: 'Import records',
   verb: 'Import',
   fields: [
-    { name: 'lines', label: 'File', type: 'file', hint: 'Lines of JSON, as Export writes them; at most 16 MB.' },
+    { name: 'lines', label: 'File', type: 'file', hint: 'JSON Lines, as written by Export; at most 16 MB.' },
     { name: 'keeps', label: 'Keep the partition of each record', type: 'checkbox' },
-    { name: 'encodes', label: "Encode JSON by the topic's schemas", type: 'checkbox', value: 'yes', when: () => session.services.registry },
+    { name: 'encodes', label: "Encode JSON with the topic's schemas", type: 'checkbox', value: 'yes', when: () => session.services.registry },
   ],
   request: ({ lines, keeps, encodes }) => ({ topic, lines, keepsPartitions: keeps !== '', keepsBytes: encodes === '' }),
 });
@@ -86,7 +86,7 @@ function headerLine({ name, value }) {
 export function resend(place, record, { key, value, hasAllHeaders }) {
   const lines = record.headers.map(headerLine);
   const isAnyShortened = record.headers.some(({ name, value }, at) => lines[at] !== `${name}=${value?.text ?? ''}`);
-  const hint = 'One name=value on each line. A line that you leave alone keeps its whole header.';
+  const hint = 'One name=value per line. Unedited headers keep their full value.';
   /** @type {Field[]} */
   const fields = [
     ...(key ? partFields('key', key) : []),
@@ -94,7 +94,7 @@ export function resend(place, record, { key, value, hasAllHeaders }) {
     { name: 'to', label: 'To topic', value: place.topic, isHalf: true },
     { name: 'headers', label: 'Headers', type: 'area', value: lines.join('\n'), hint, isOptional: true, when: () => hasAllHeaders },
     {
-      name: 'encodes', label: "Encode by that topic's schemas", type: 'checkbox', value: 'yes',
+      name: 'encodes', label: "Encode with that topic's schemas", type: 'checkbox', value: 'yes',
       when: (it) => session.services.registry && it.to.trim() !== place.topic,
     },
   ];
@@ -105,7 +105,7 @@ export function resend(place, record, { key, value, hasAllHeaders }) {
     return typed.split('\n').filter((line) => line.trim()).map((line) => {
       const at = unused.indexOf(line);
       if (at < 0 && line.includes('…') && isAnyShortened) {
-        throw mistake('A header that is shown shortened would be stored so.', 'Undo the change, or type its whole value without the ….');
+        throw mistake('The edited header would be stored truncated.', 'Undo the change, or type its whole value without the ….');
       }
       if (at < 0) return pairs(line).map(([name, value]) => ({ name, value }))[0];
       unused[at] = null;
@@ -116,7 +116,7 @@ export function resend(place, record, { key, value, hasAllHeaders }) {
     title: 'Send the record again',
     verb: 'Send',
     fields,
-    help: () => !(key && value && hasAllHeaders) && html`<p class="faint">What is too large to edit here is sent as it is.</p>`,
+    help: () => !(key && value && hasAllHeaders) && html`<p class="faint">Parts that are too large to edit are sent unchanged.</p>`,
     request(it) {
       const isChanged = (/** @type {string[]} */ ...names) => fields.some((field) => names.includes(field.name) && it[field.name] !== field.value);
       return {

@@ -47,11 +47,11 @@ export function RecordPanel({ place, close }) {
         ${record.undecoded && note('warning', record.undecoded)}
         ${part('Key', record.key, key)}
         ${part('Value', record.value, value)}
-        ${isCut && note('warning', 'Only the beginning of this record is shown.', 'Export has all of it.')}
+        ${isCut && note('warning', 'Only the beginning of this record is shown.', 'Export it to get the full record.')}
         ${record.headers.length > 0 && html`
           <header><h3>Headers</h3></header>
           <dl class="headers">${record.headers.map((it) => html`<dt>${it.name}</dt><dd class=${(it.value?.text.length ?? 0) > LONG_HEADER ? 'long' : null}>${it.value ? html`<samp>${it.value.text}${it.value.isCut && '…'}</samp>` : faint('null')}</dd>`)}</dl>`}
-        <footer>${action('resend', 'Send again', { refusal: record.hidesSecrets ? 'The console copies no passwords.' : undefined })}</footer>
+        <footer>${action('resend', 'Send again', { refusal: record.hidesSecrets ? 'Records with hidden secrets cannot be resent.' : undefined })}</footer>
         ${dialogs({ resend: () => resend(place, record, draft) })}`)}
     </section>`;
 }

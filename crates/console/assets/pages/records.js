@@ -25,9 +25,9 @@ const STARTS = { newest: 'Newest', oldest: 'Oldest', offset: 'From offset', time
 const SEARCHES = { text: 'Text', regex: 'Regex', key: 'Key', field: 'Field', where: 'jq' };
 const EXAMPLES = { text: 'Search keys, values and headers', regex: 'A regular expression', key: 'The whole key', field: 'Value', where: 'A condition, such as .total > 100' };
 const TIPS = {
-  text: 'Case matters only if the text has a capital.', regex: 'Case matters, unless the expression begins with (?i).',
+  text: 'Case-insensitive, unless the text has an uppercase letter.', regex: 'Case-sensitive, unless the expression begins with (?i).',
   key: 'The whole key must match. For a key that is a number, choose its format.', field: 'For several conditions, search by jq.',
-  where: 'The dot is the value. There are also $key, $headers, $partition, $offset and $timestamp.',
+  where: 'Use . for the value. Also available: $key, $headers, $partition, $offset and $timestamp.',
 };
 const COMPARISONS = /** @type {const} */ (['==', '!=', '<', '<=', '>', '>=', 'contains']);
 const MAX_LIVE_ROWS = 100;
@@ -142,13 +142,13 @@ function Results({ topic }) {
   let status = `${counted(records.length + dropped, 'record')}${rest}`;
   if (scan.filter) status = `${counted(records.length + dropped, 'hit')} in ${counted(scanned, 'record')}${rest || (work.isRunning || work.problem || !covered.length ? '' : ', none left')}`;
   if (from === 'table') status = `${counted(keys, 'key')} in ${counted(scanned, 'record')}${rest}`;
-  if (from === 'live') status = `${!work.isRunning ? 'Stopped' : isStill ? 'Paused' : 'Live'}${skipped === '0' ? '' : `, ${count(skipped)} skipped because they came too fast to show`}`;
+  if (from === 'live') status = `${!work.isRunning ? 'Stopped' : isStill ? 'Paused' : 'Live'}${skipped === '0' ? '' : `, ${count(skipped)} skipped because they arrived too fast to display`}`;
   if (dropped > 0) status += `; ${count(dropped)} of them are no longer shown`;
 
   // Test data has no place in an internal topic, and a name with a leading dash would pass for a flag.
   const generate = !session.isReadOnly && !/^[_-]/.test(topic) && generateCommand(topic);
-  let none = empty('This topic has no records here', `Produce one, or choose another partition or start.${generate ? ' This command writes test data:' : ''}`, generate);
-  if (scan.filter) none = empty(cursor || left !== '0' ? 'No hit so far' : 'No record matches', TIPS[searchKind()]);
+  let none = empty('No records in this range', `Produce one, or choose another partition or start position.${generate ? ' This command writes test data:' : ''}`, generate);
+  if (scan.filter) none = empty(cursor || left !== '0' ? 'No matches yet' : 'No record matches', TIPS[searchKind()]);
   if (from === 'live') none = empty('Waiting for records', 'New records appear here as they are written.');
   const isWaiting = work.problem || (work.isRunning && (from !== 'live' || covered.length === 0));
   return html`
@@ -163,10 +163,10 @@ function Results({ topic }) {
     ${formatHints(records)}
     ${records.length > 0 ? list(records) : !isWaiting && none}
     ${from === 'table' && !work.isRunning && pager(keys)}
-    ${cursor && html`<div class="pager"><button disabled=${work.isRunning} onClick=${() => read(cursor)}>${scan.filter ? 'Search on' : 'Load more'}</button></div>`}
+    ${cursor && html`<div class="pager"><button disabled=${work.isRunning} onClick=${() => read(cursor)}>${scan.filter ? 'Continue search' : 'Load more'}</button></div>`}
     ${scan.filter && covered.length > 0 && html`
       <details><summary>Offsets that were searched</summary>
-        ${pagedTable('Searched', covered, [['Partition', (it) => it.partition], ['From', (it) => it.from, 'number mono'], ['Up to, without', (it) => it.to, 'number mono']])}
+        ${pagedTable('Searched', covered, [['Partition', (it) => it.partition], ['From', (it) => it.from, 'number mono'], ['To (exclusive)', (it) => it.to, 'number mono']])}
       </details>`}`;
 }
 

@@ -31,7 +31,7 @@ function status({ origin, rows, total, skipped, progress }, isRunning) {
   return [
     `${counted(total, 'row')} from ${ORIGINS[origin]}`,
     total > rows.length && `the last ${rows.length} are shown`,
-    skipped !== '0' && `${count(skipped)} skipped because they came too fast to show`,
+    skipped !== '0' && `${count(skipped)} skipped because they arrived too fast to display`,
     isRunning && progress,
   ].filter(Boolean).join('; ');
 }
@@ -43,7 +43,7 @@ export function results(result, isRunning) {
   return html`
     <div class="results">
       ${warnings.map((it) => note('warning', it))}
-      ${isCut && note('warning', `Only the first ${counted(rows.length, 'row')} are shown.`, 'Narrow the query, or run it with ottla sql, which gives all.')}
+      ${isCut && note('warning', `Only the first ${counted(rows.length, 'row')} are shown.`, 'Narrow the query, or run it with ottla sql to get all rows.')}
       ${isUnfinished && rows.length > 0 && note('warning', 'The result is incomplete, because the query has ended early.')}
       ${notices.map((it) => html`<p class="remark">${it}</p>`)}
       <div class="status">

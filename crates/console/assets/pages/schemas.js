@@ -14,7 +14,7 @@ import { listTable, paging, searchBar, table } from '../lib/table.js';
 
 /** @typedef {Awaited<ReturnType<typeof api.subject>>} Answer */
 
-const TABS = { schema: 'Schema', compare: 'Compare versions', check: 'Check a change' };
+const TABS = { schema: 'Schema', compare: 'Compare versions', check: 'Test compatibility' };
 const TYPES = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
 const LEVELS = ['BACKWARD', 'BACKWARD_TRANSITIVE', 'FORWARD', 'FORWARD_TRANSITIVE', 'FULL', 'FULL_TRANSITIVE', 'NONE'];
 
@@ -37,7 +37,7 @@ const register = (subject, from) => change(api.registerSchema, {
     { name: 'type', label: 'Type', choices: TYPES, value: from?.type, isHalf: true },
     { name: 'text', label: 'Schema', type: 'area', value: from?.text },
     {
-      name: 'references', label: 'References', type: 'area', hint: 'One name=subject:version on each line.', isOptional: true,
+      name: 'references', label: 'References', type: 'area', hint: 'One name=subject:version per line.', isOptional: true,
       value: from?.references.map((it) => `${it.name}=${it.subject}:${it.version}`).join('\n'),
     },
   ],
@@ -48,7 +48,7 @@ const register = (subject, from) => change(api.registerSchema, {
 export function Subjects() {
   const { search, offset, limit } = paging();
   const load = useLoad(api.subjects, { search, offset, limit });
-  const none = empty('The registry has no schemas yet', "A producer's serializer registers its schema by itself. You can also register one here.");
+  const none = empty('The registry has no schemas yet', "A producer's serializer registers its schema automatically. You can also register one here.");
   const { registry } = session.services;
   return html`
     ${heading(html`Schemas <small>${load.data && count(load.data.all)}</small>`, registry && action('register', 'Register schema', { kind: 'primary' }))}
@@ -117,7 +117,7 @@ function Check({ subject, schema }) {
   return html`
     <form class="editor" onSubmit=${submitted(check)}>
       <textarea aria-label="Schema" rows="16" spellcheck=${false} value=${text} onInput=${withValue(setText)} />
-      <footer>${faint('A check registers nothing.')}<span class="spacer"></span><button class="primary" disabled=${work.isRunning}>Check</button></footer>
+      <footer>${faint('This does not register the schema.')}<span class="spacer"></span><button class="primary" disabled=${work.isRunning}>Check</button></footer>
     </form>
     ${failure(work.problem)}
     <div role="status">

@@ -23,7 +23,7 @@ function Catalog({ suggest }) {
   return loaded(useLoad(api.sqlCatalog, {}), ({ sources, queries }) => html`
     <div class="columns">
       ${section('Streams and tables', sources.length === 0
-        ? empty('There are none yet', 'SELECT reads any topic without one. A query that keeps running needs a stream.', html`<button onClick=${() => suggest(EXAMPLE)}>Show an example</button>`)
+        ? empty('No streams or tables yet', 'SELECT can read any topic directly. Continuous queries need a stream.', html`<button onClick=${() => suggest(EXAMPLE)}>Show an example</button>`)
         : table('Streams and tables', sources, [
           ['Name', (it) => suggestion(it.name, `SELECT * FROM ${quoted(it.name)} EMIT CHANGES;`), 'main'],
           ['Type', (it) => faint(it.type.toLowerCase())],
@@ -31,14 +31,14 @@ function Catalog({ suggest }) {
           ['Format', (it) => it.format, 'wide'],
         ]))}
       ${section('Running queries', queries.length === 0
-        ? empty('None is running', 'CREATE TABLE … AS SELECT starts a query that keeps running.')
+        ? empty('No queries are running', 'CREATE TABLE … AS SELECT starts a persistent query.')
         : table('Running queries', queries, [['Query', (it) => suggestion(it.id, `EXPLAIN ${it.id};`), 'main'], ['State', (it) => state(it.state)]]))}
     </div>`);
 }
 
 const withoutServer = () => empty(
   'SELECT reads any topic, and SHOW TOPICS lists them',
-  "Stored streams and queries that keep running need a SQL server: run 'ottla serve --with all', or start 'ottla ui' with --sql URL.");
+  "Streams, tables and continuous queries need a SQL server: run 'ottla serve --with all', or start 'ottla ui' with --sql URL.");
 
 function Editor() {
   const [sql, setSql] = useState(param('sql'));
@@ -65,7 +65,7 @@ function Editor() {
       <textarea aria-label="SQL" rows="6" spellcheck=${false} placeholder="SELECT * FROM orders LIMIT 100;" required
         value=${sql} onInput=${withValue(setSql)} onKeyDown=${onKey} />
       <footer>
-        ${session.services.sql && toggle('Read topics from their start', fromStart, (isOn) => go(hereWith({ from: isOn ? null : 'now' }), true))}
+        ${session.services.sql && toggle('Read topics from the beginning', fromStart, (isOn) => go(hereWith({ from: isOn ? null : 'now' }), true))}
         <span class="spacer"></span>
         ${work.isRunning && html`<button type="button" onClick=${work.stop}>Stop</button>`}
         <kbd class="wide">Ctrl Enter</kbd><button class="primary">Run</button>

@@ -39,9 +39,9 @@ function partitionsTab({ topic: { name, records, isTiered }, partitions, skew, h
     html`<span>${it.replicas.join(', ')}</span>${it.replicas.filter((id) => !it.isr.includes(id)).map((id) => badge(`broker ${id} is out of sync`, 'warning'))}`;
   const mayElect = (/** @type {api.Partition} */ { leader, replicas: [preferred], isr }) => leader === null || (leader !== preferred && isr.includes(preferred));
   return html`
-    ${chart({ label: 'Records a second', times: history.times, values: history.rates, format: compact })}
+    ${chart({ label: 'Records per second', times: history.times, values: history.rates, format: compact })}
     ${skew !== null && skew >= SKEWED && BigInt(records ?? 0) >= 1000n &&
-      note('warning', `The largest partition has ${skew.toFixed(1)} times the records of the mean.`, 'Its reader has that much more work. Look for a key that is too common.')}
+      note('warning', `The largest partition has ${skew.toFixed(1)} times as many records as the average.`, 'Its consumer gets more load than the others. Look for a hot key.')}
     ${section('Partitions', pagedTable('Partitions', partitions, [
       ['Partition', (it) => html`<a class="name" href=${href(['topics', name], { partition: it.partition })}>${it.partition}</a>`],
       ['Leader', (it) => (it.leader === null ? badge('offline', 'problem') : link('brokers', it.leader))],
@@ -58,7 +58,7 @@ function partitionsTab({ topic: { name, records, isTiered }, partitions, skew, h
 /** @param {{topic: string}} props */
 function Producers({ topic }) {
   return loaded(useLoad(api.producers, { topic }), ({ rows }) => (rows.length === 0
-    ? empty('No producer is known', 'Brokers remember only idempotent and transactional producers.')
+    ? empty('No active producers', 'Brokers track only idempotent and transactional producers.')
     : pagedTable('Producers', rows, [
       ['Producer id', (it) => it.producerId, 'mono'],
       ['Partition', (it) => it.partition, 'number'],
@@ -79,7 +79,7 @@ function changes({ topic: { name: topic }, partitions }) {
     grow: () => change(api.addPartitions, {
       title: 'Add partitions',
       verb: 'Add',
-      fields: [{ name: 'total', label: 'Partitions in all', value: String(partitions.length + 1) }],
+      fields: [{ name: 'total', label: 'Total partitions', value: String(partitions.length + 1) }],
       request: ({ total }) => ({ topic, partitions: whole(total) }),
     }),
     truncate: () => change(api.deleteRecords, {
@@ -115,7 +115,7 @@ export function Topic({ name, tab }) {
     ${loaded(load, (it) => html`
       ${it.topic.purpose && html`<p class="purpose">${it.topic.purpose}</p>`}
       <div class=${current === 'records' ? 'brief' : ''}>${figures([
-        ['Records, at most', count(it.topic.records)], ['Records a second', rate(it.topic.rate)], ...sizeFigures(it.topic),
+        ['Records, at most', count(it.topic.records)], ['Records per second', rate(it.topic.rate)], ...sizeFigures(it.topic),
         ['Partitions', count(it.topic.partitions)], ['Replicas', count(it.topic.replicas)], ['Retention', retention(it.topic)],
       ])}</div>
       ${tabs(['topics', name], TABS, current)}

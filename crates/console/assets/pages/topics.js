@@ -20,7 +20,7 @@ export function generateCommand(topic) {
 }
 
 export const noTopics = () => empty(
-  session.user ? 'There is no topic that you may see' : 'This cluster has no topics yet',
+  session.user ? 'No topics are visible with your permissions' : 'This cluster has no topics yet',
   'Create one and write a record from its page, or generate test data with this command.',
   html`
     ${generateCommand('users')}
@@ -56,7 +56,7 @@ const create = () => change(api.createTopic, {
     { name: 'topic', label: 'Name' },
     { name: 'partitions', label: 'Partitions', example: "The cluster's default", isOptional: true, isHalf: true },
     { name: 'replicas', label: 'Replicas', example: "The cluster's default", isOptional: true, isHalf: true },
-    { name: 'configs', label: 'Configs', type: 'area', example: 'cleanup.policy=compact', hint: 'One name=value on each line.', isOptional: true },
+    { name: 'configs', label: 'Configs', type: 'area', example: 'cleanup.policy=compact', hint: 'One name=value per line.', isOptional: true },
   ],
   request: (it) => ({ topic: it.topic.trim(), partitions: maybeWhole(it.partitions), replicas: maybeWhole(it.replicas), configs: Object.fromEntries(pairs(it.configs)) }),
   next: ({ topic }) => href(['topics', topic]),

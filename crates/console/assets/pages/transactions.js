@@ -27,16 +27,16 @@ export function Transactions() {
   return html`
     ${heading(html`Open transactions <small>${load.data?.rows.length}</small>`)}
     ${loaded(load, ({ rows, gaps }) => html`
-      ${rows.some((it) => it.isHanging) && note('problem', 'A hanging transaction never ends by itself.', 'Until it is aborted, consumers with read_committed cannot read past it.')}
+      ${rows.some((it) => it.isHanging) && note('problem', 'A hanging transaction never times out.', 'Until it is aborted, consumers with read_committed cannot read past it.')}
       ${rows.length === 0
-        ? empty(gaps.length > 0 ? 'No open transaction was found' : 'No transaction is open', 'One that stays open holds back consumers with read_committed, and would show here.')
+        ? empty(gaps.length > 0 ? 'No open transaction was found' : 'No transaction is open', 'Open transactions appear here. They block read_committed consumers.')
         : pagedTable('Transactions', rows, [
           ['Transactional id', (it) => it.id ?? faint('unknown'), 'mono wrap'],
           ['State', (it) => state(it.isHanging ? 'Hanging' : it.state)],
           ['Open for', (it) => millis(it.ageMs), 'number'],
           ['Timeout', (it) => millis(it.timeoutMs), 'number wide'],
           ['Producer id', (it) => it.producerId, 'number mono wide'],
-          ['Holds back', held, 'main'],
+          ['Blocked partitions', held, 'main'],
           ['Actions', (it) => !it.isHanging && it.id !== null && rowAction('abort', 'Abort', it.id), 'end'],
         ])}`)}
     ${dialogs({
