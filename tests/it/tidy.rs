@@ -1,32 +1,34 @@
-//! What the house promises of itself: who may use whom, and that nothing stale or left over is committed.
+//! Checks of the source tree: dependencies between layers, file headers, wording and stale files.
 
 mod broker_configs;
 mod imports;
 mod manual;
 mod platforms;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use ottla::broker::dispatch::SERVED;
 use ottla::common::loggers;
 
-/// The parts of `docs/internals/architecture.md`: each one's name, its crates, and the other parts and
-/// single crates that they may use. A `*` stands for any ending.
-const PARTS: &[(&str, &[&str], &[&str])] = &[
-    ("Base", &["wire", "kerberos", "security", "client", "service", "budget", "bucket", "balance"], &[]),
-    ("Broker", &["log", "remote", "coordinator", "node", "broker"], &["Base"]),
-    ("Formats", &["java", "schema", "data", "serdes", "generator"], &["wire", "security"]),
-    ("Tools", &["cli", "tools", "record-tools"], &["Base", "Formats", "log", "remote"]),
-    ("Services", &["registry", "connect", "connect-*", "streams", "sql*", "console"], &["Base", "Formats", "cli"]),
-    ("Connectors", &["connector-*"], &["Base", "Formats", "connect-api", "connect-converters", "connect-transforms"]),
-    ("Simulator", &["simulator"], &["Base", "log", "remote"]),
+/// The layers of `docs/internals/architecture.md`: each one's name, its folders in `crates`, and the
+/// other layers and single crates that it may use.
+const LAYERS: &[(&str, &[&str], &[&str])] = &[
+    ("Base", &["base", "client"], &[]),
+    ("Broker", &["server", "broker"], &["Base"]),
+    ("Formats", &["formats"], &["wire", "security"]),
+    ("Tools", &["tools"], &["Base", "Formats", "log", "tiered-storage"]),
+    ("Services", &["registry", "connect", "streams", "sql", "console"], &["Base", "Formats", "cli"]),
+    ("Connectors", &["connectors"], &["Base", "Formats", "connect-api", "connect-converters", "connect-transforms"]),
+    ("Testing", &["simulator"], &["Base", "log", "tiered-storage"]),
 ];
 
-/// Dependencies between parts that only one crate may have.
+/// Dependencies between layers that only one crate may have.
 const EXCEPTIONS: &[(&str, &str)] = &[("console", "tools"), ("console", "record-tools"), ("connect-start", "connector-mirror")];
 
-/// Crates, and those that they must not need, directly or not, although their parts allow it.
+/// Crates, and those that they must not need, directly or not, although their layers allow it.
+/// A `*` matches any suffix.
 const KEPT_APART: &[(&str, &[&str])] = &[
     // These open no socket.
     ("log", &["security"]),
@@ -36,37 +38,44 @@ const KEPT_APART: &[(&str, &[&str])] = &[
     ("generator", &["security"]),
     ("connect-api", &["security"]),
     ("sql-functions", &["security", "schema"]),
+    ("controller", &["client", "replication"]),
+    ("replication", &["controller", "coordinator"]),
     // A client of a service does not link its server.
     ("cli", &["service", "log"]),
-    ("console", &["connect", "registry", "sql-server"]),
-    ("sql*", &["connect", "connect-converters"]),
+    ("console", &["connect-core", "registry", "sql-server"]),
+    ("sql*", &["connect-core", "connect-converters"]),
     ("streams", &["cli", "log"]),
     ("connector-*", &["connector-http"]),
 ];
 
 /// A module of a crate that has several, and the modules it may use besides itself.
 const MAY_USE: &[(&str, &[&str])] = &[
-    ("wire/src/common", &[]),
-    ("wire/src/protocol", &["common"]),
-    ("log/src/storage", &["common", "protocol"]),
-    ("log/src/raft", &["common", "protocol", "storage"]),
-    ("log/src/metadata", &["common", "protocol", "storage", "raft"]),
-    ("node/src/replication", &["common", "protocol", "storage", "metadata", "client"]),
-    ("node/src/controller", &["common", "protocol", "metadata"]),
-    ("node/src/broker", &["common", "protocol", "storage", "raft", "metadata", "client", "replication", "controller"]),
+    ("base/wire/src/common", &[]),
+    ("base/wire/src/protocol", &["common"]),
+    ("server/log/src/storage", &[]),
+    ("server/log/src/raft", &["storage"]),
+    ("server/log/src/metadata", &["storage", "raft"]),
 ];
 
-/// Folders in `crates` whose comments are not checked for plain English. Remove a folder once its comments are rewritten.
-const NOT_REWRITTEN: &[&str] = &["log/src/raft"];
-
-/// What a plain comment does not contain, and what it says instead.
-const NOT_PLAIN: &[(&str, &str)] = &[
-    ("anew ", "again"),
-    ("at hand ", "current"),
-    ("gives how many", "Returns the number of"),
-    ("in vain", "without success"),
+/// Words that names and comments must not contain, each with the usual term.
+const VOCABULARY: &[(&str, &str)] = &[
+    ("ailment", "fault"),
+    ("ambush", "fault trigger"),
+    ("anew", "again"),
+    ("arrears", "backlog"),
+    ("chore", "maintenance task"),
+    ("deed", "change"),
+    ("desk", "registry"),
+    ("fate", "outcome"),
+    ("leash", "cancellation guard"),
+    ("mend", "repair"),
+    ("papers", "credentials"),
+    ("patience", "timeout"),
+    ("rehearsal", "dry run"),
+    ("surroundings", "context"),
+    ("upkeep", "reconciliation"),
     ("whoever", "the name of the actor"),
-    ("? ", "a statement, such as \"Returns whether\""),
+    ("workshop", "context"),
 ];
 
 /// The width at which the check complains. Comments are wrapped at 100 columns, because prose in long lines is hard to read.
@@ -80,19 +89,22 @@ fn crates() -> PathBuf {
     root().join("crates")
 }
 
-/// Returns the names of the crates, without `ottla-`.
+/// The folder of each crate, by its name without `ottla-`.
+static CRATES: LazyLock<BTreeMap<String, PathBuf>> = LazyLock::new(|| {
+    let package = |manifest: PathBuf| {
+        let text = std::fs::read_to_string(&manifest).expect("a readable manifest");
+        let name = text.lines().find_map(|line| line.strip_prefix("name = \"ottla-")?.strip_suffix('"')).expect("a name with ottla-");
+        (name.to_owned(), manifest.parent().expect("a folder").to_owned())
+    };
+    files_below(&crates(), "toml").into_iter().filter(|file| file.ends_with("Cargo.toml")).map(package).collect()
+});
+
 fn crate_names() -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
-    for (folder, prefix) in [(crates(), ""), (crates().join("connectors"), "connector-")] {
-        let entries = std::fs::read_dir(folder).expect("the crates").map(|entry| entry.expect("a readable folder"));
-        let packages = entries.filter(|entry| entry.path().join("Cargo.toml").exists());
-        names.extend(packages.map(|entry| format!("{prefix}{}", entry.file_name().display())));
-    }
-    names
+    CRATES.keys().cloned().collect()
 }
 
 fn sources(owner: &str) -> PathBuf {
-    crates().join(owner.replace("connector-", "connectors/")).join("src")
+    CRATES[owner].join("src")
 }
 
 fn files_below(folder: &Path, extension: &str) -> Vec<PathBuf> {
@@ -132,16 +144,31 @@ fn is_among(name: &str, patterns: &[&str]) -> bool {
 }
 
 #[test]
-fn crates_use_only_what_stands_below_them() {
+fn crates_depend_only_on_lower_layers() {
     assert!(dependencies("client").contains(&"wire".to_owned()), "Cargo.lock has another format");
-    let part_of = |name: &str| PARTS.iter().find(|part| is_among(name, part.1)).unwrap_or_else(|| panic!("{name} is in no part"));
+    let layer_of = |name: &str| {
+        let contains = |folder: &&str| CRATES[name].starts_with(crates().join(folder));
+        LAYERS.iter().find(|layer| layer.1.iter().any(contains)).unwrap_or_else(|| panic!("{name} is in no layer"))
+    };
     for owner in crate_names() {
-        let (own_part, _, may_use) = part_of(&owner);
+        let (own_layer, _, may_use) = layer_of(&owner);
         for used in dependencies(&owner) {
-            let (part, used) = (part_of(&used).0, used.as_str());
-            let is_allowed = part == *own_part || may_use.contains(&part) || may_use.contains(&used);
+            let (layer, used) = (layer_of(&used).0, used.as_str());
+            let is_allowed = layer == *own_layer || may_use.contains(&layer) || may_use.contains(&used);
             assert!(is_allowed || EXCEPTIONS.contains(&(&owner, used)), "{owner} may not use {used}");
         }
+    }
+}
+
+#[test]
+fn every_crate_is_in_the_code_map_and_within_the_size_limit() {
+    let map = std::fs::read_to_string(root().join("docs/internals/architecture.md")).expect("the code map");
+    for (name, folder) in &*CRATES {
+        let path = folder.strip_prefix(crates()).expect("below the crates");
+        assert!(path.starts_with("connectors") || map.contains(&format!("`{}`", path.display())), "add {name} to architecture.md");
+        let texts = files_below(folder, "rs").into_iter().map(|file| std::fs::read_to_string(file).expect("a readable file"));
+        let lines: usize = texts.filter(|text| !text.starts_with("// Generated by")).map(|text| text.lines().count()).sum();
+        assert!(lines <= 40_000, "{name} has {lines} hand-written lines; split it by job");
     }
 }
 
@@ -163,7 +190,7 @@ fn crates_that_are_kept_apart_do_not_reach_each_other() {
 }
 
 #[test]
-fn modules_use_only_what_stands_below_them() {
+fn modules_depend_only_on_lower_layers() {
     let mut wrong = Vec::new();
     for (folder, may_use) in MAY_USE {
         let module = name(folder);
@@ -181,7 +208,7 @@ fn modules_use_only_what_stands_below_them() {
 
 #[test]
 fn every_module_is_in_the_table_and_opens_with_its_purpose() {
-    for owner in MAY_USE.iter().filter_map(|(folder, _)| folder.split('/').next()).collect::<BTreeSet<_>>() {
+    for owner in MAY_USE.iter().filter_map(|(folder, _)| folder.split("/src/").next()).collect::<BTreeSet<_>>() {
         for entry in std::fs::read_dir(crates().join(owner).join("src")).expect("the sources are there") {
             let path = entry.expect("a readable folder").path();
             let folder = path.strip_prefix(crates()).expect("below the crates").display().to_string();
@@ -205,12 +232,12 @@ fn every_crate_opens_with_what_it_does() {
 }
 
 #[test]
-fn clocks_and_files_have_one_door() {
+fn state_machines_use_no_system_clock_or_file_directly() {
     const CLOCKS: [&str; 4] = ["SystemTime::now", "Instant::now", "Timestamp::now", "Zoned::now"];
     const FILES: [&str; 4] = ["std::fs::", "File::open", "File::create", "OpenOptions"];
     let mut wrong = Vec::new();
-    let modules = MAY_USE.iter().map(|(module, _)| *module).filter(|module| !["common", "protocol", "broker"].contains(&name(module)));
-    for module in modules.chain(["coordinator/src", "balance/src"]) {
+    let modules = MAY_USE.iter().map(|(module, _)| *module).filter(|module| module.starts_with("server"));
+    for module in modules.chain(["server/controller", "server/coordinator", "server/replication", "base/balance"]) {
         for file in files_below(&crates().join(module), "rs") {
             let path = file.strip_prefix(root()).expect("below the root").display().to_string();
             let is_test = ["test", "sim.rs", "/model/", "golden"].iter().any(|part| path.contains(part));
@@ -247,15 +274,13 @@ fn the_docs_list_what_is_served() {
 fn every_module_has_a_logger_whose_level_users_can_set() {
     // The simulator is not part of the product.
     for owner in crate_names().iter().filter(|owner| *owner != "simulator") {
-        for entry in std::fs::read_dir(sources(owner)).expect("the sources are there") {
-            let file = entry.expect("a readable folder").path();
-            let files = if file.is_dir() { files_below(&file, "rs") } else { vec![file.clone()] };
-            let uses_own_name = |text: String| text.contains("tracing::") && !text.contains("target: LOGGER");
-            let logs = files.iter().any(|file| std::fs::read_to_string(file).is_ok_and(uses_own_name));
-            if !logs || file.ends_with("lib.rs") {
+        for file in files_below(&sources(owner), "rs").iter().filter(|file| !file.ends_with("lib.rs")) {
+            let text = std::fs::read_to_string(file).expect("a readable file");
+            if !text.contains("tracing::") || text.contains("target: LOGGER") {
                 continue;
             }
-            let path = format!("ottla_{}::{}", owner.replace('-', "_"), file.file_stem().expect("a name").to_string_lossy());
+            let module = file.strip_prefix(sources(owner)).expect("below the sources").with_extension("").display().to_string();
+            let path = format!("ottla_{}::{}", owner.replace('-', "_"), module.trim_end_matches("/mod").replace('/', "::"));
             let logger = loggers::logger_name(&path);
             let is_selected = loggers::with_module_paths(&logger).split(',').any(|selected| selected == path);
             assert!(logger.starts_with("ottla::") && is_selected, "add {path} to crates/base/wire/src/common/loggers.rs");
@@ -264,10 +289,15 @@ fn every_module_has_a_logger_whose_level_users_can_set() {
 }
 
 #[test]
-fn modules_that_keep_the_name_of_their_logger_exist() {
-    for (name, place) in loggers::MOVED {
-        let path = crates().join("node/src").join(place.replace("::", "/"));
-        assert!(path.join("mod.rs").exists() || path.with_extension("rs").exists(), "{name} is not in {}", path.display());
+fn released_logger_names_still_select_their_modules() {
+    for logger in include_str!("../released/loggers.txt").lines() {
+        let exists = |path: &str| {
+            let (owner, module) = path.split_once("::").unwrap_or((path, "lib"));
+            let Some(folder) = CRATES.get(&owner["ottla_".len()..].replace('_', "-")) else { return false };
+            let file = folder.join("src").join(module.replace("::", "/"));
+            loggers::logger_name(path) == logger && (file.join("mod.rs").exists() || file.with_extension("rs").exists())
+        };
+        assert!(loggers::with_module_paths(logger).split(',').any(exists), "{logger} has moved; add it to RELOCATED in loggers.rs");
     }
 }
 
@@ -282,7 +312,7 @@ fn no_launcher_gets_an_empty_test_program() {
 }
 
 #[test]
-fn nothing_is_left_over() {
+fn no_marker_of_unfinished_work_is_committed() {
     // Written apart, so that this file does not find itself.
     let markers =
         [["TO", "DO"].concat(), ["FIX", "ME"].concat(), [" XX", "X "].concat(), ["#[ign", "ore"].concat(), ["to", "do!("].concat()];
@@ -300,8 +330,8 @@ fn nothing_is_left_over() {
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
-/// The circles of imports that there may be: the crate, the files (a folder stands for all in it), and why.
-const CIRCLES: &[(&str, &[&str], &str)] = &[
+/// The cycles of imports that there may be: the crate, the files (a folder stands for all in it), and why.
+const CYCLES: &[(&str, &[&str], &str)] = &[
     ("client", &["consumer/commits", "consumer/state"], "the consumer's state keeps its unfinished commits, which read it"),
     (
         "log",
@@ -311,7 +341,7 @@ const CIRCLES: &[(&str, &[&str], &str)] = &[
     ("log", &["raft/election", "raft/engine", "raft/fetching"], "the methods of one engine are in files by their subject"),
     ("data", &["schema", "value"], "a schema has a default value, and a struct has a schema"),
     ("java", &["json/members", "json/tree"], "an object has values, and a value may be an object"),
-    ("node", &["broker/dispatch", "broker/handlers/envelope"], "an Envelope carries a request of another API"),
+    ("data-plane", &["context", "dispatch", "handlers"], "a node has the table of handlers, which take the node"),
     ("coordinator", &["group"], "one state machine: each kind of group can become another"),
     ("record-tools", &["console_consumer"], "formatters name each other's errors"),
     (
@@ -319,26 +349,26 @@ const CIRCLES: &[(&str, &[&str], &str)] = &[
         &["parser", "standard/parser"],
         "a grammar is recursive, and the two grammars share one cursor and the rules for types",
     ),
-    ("tools", &["topics/change", "topics/configs"], "a change of configs is a change of a topic"),
+    ("admin-tools", &["topics/change", "topics/configs"], "a change of configs is a change of a topic"),
     ("wire", &["protocol/api_key", "protocol/codec"], "the versions of an API are a range that the codec defines"),
     ("wire", &["protocol/batch"], "a batch is its header, and its records, and the view of both"),
 ];
 
 #[test]
 fn no_two_files_import_each_other() {
-    let mut known = vec![false; CIRCLES.len()];
+    let mut known = vec![false; CYCLES.len()];
     let mut new = Vec::new();
     for owner in crate_names() {
         let src = sources(&owner);
-        for circle in imports::circles(&src, &files_below(&src, "rs")) {
+        for cycle in imports::cycles(&src, &files_below(&src, "rs")) {
             let is_in =
                 |file: &String, place: &&str| file.strip_prefix(*place).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-            let entry = CIRCLES.iter().position(|(known_in, places, _)| {
-                *known_in == owner && circle.iter().all(|file| places.iter().any(|place| is_in(file, place)))
+            let entry = CYCLES.iter().position(|(known_in, places, _)| {
+                *known_in == owner && cycle.iter().all(|file| places.iter().any(|place| is_in(file, place)))
             });
             match entry {
                 Some(entry) => known[entry] = true,
-                None => new.push(format!("{}: {}", src.display(), circle.join(" "))),
+                None => new.push(format!("{}: {}", src.display(), cycle.join(" "))),
             }
         }
     }
@@ -348,70 +378,51 @@ fn no_two_files_import_each_other() {
         new.join("\n")
     );
     let gone =
-        CIRCLES.iter().zip(known).filter(|(_, known)| !known).map(|((owner, places, _), _)| format!("{owner}: {}", places.join(" ")));
-    assert_eq!(gone.collect::<Vec<_>>(), [""; 0], "these circles are gone; take them off the list");
+        CYCLES.iter().zip(known).filter(|(_, known)| !known).map(|((owner, places, _), _)| format!("{owner}: {}", places.join(" ")));
+    assert_eq!(gone.collect::<Vec<_>>(), [""; 0], "these cycles are gone; take them off the list");
 }
 
 #[test]
-fn a_circle_is_found_however_files_name_each_other() {
-    let circles = |files: &[(&str, &str)]| {
+fn a_cycle_is_found_however_files_name_each_other() {
+    let cycles = |files: &[(&str, &str)]| {
         let folder = tempfile::tempdir().expect("a directory");
         let paths: Vec<PathBuf> = files.iter().map(|(name, _)| folder.path().join(name)).collect();
         for (path, (_, text)) in paths.iter().zip(files) {
             std::fs::create_dir_all(path.parent().expect("a folder")).expect("a directory");
             std::fs::write(path, text).expect("written");
         }
-        imports::circles(folder.path(), &paths)
+        imports::cycles(folder.path(), &paths)
     };
     let b = ("b.rs", "use crate::a::A;");
-    assert_eq!(circles(&[("a.rs", "use super::b::{self, B};"), b]), [["a", "b"]]);
-    assert_eq!(circles(&[("a.rs", "fn a() { crate::b::b() }"), b]), [["a", "b"]]);
-    assert_eq!(circles(&[("a.rs", "use super::c::B;"), b, ("c.rs", "pub use crate::b::B;")]), [["a", "b"]], "through a re-export");
+    assert_eq!(cycles(&[("a.rs", "use super::b::{self, B};"), b]), [["a", "b"]]);
+    assert_eq!(cycles(&[("a.rs", "fn a() { crate::b::b() }"), b]), [["a", "b"]]);
+    assert_eq!(cycles(&[("a.rs", "use super::c::B;"), b, ("c.rs", "pub use crate::b::B;")]), [["a", "b"]], "through a re-export");
     let by_macro = ("a.rs", "use crate::all; macro_rules! call { ($one:ident) => { all::$one::run() } }");
-    assert_eq!(circles(&[by_macro, ("all/mod.rs", ""), ("all/b.rs", "use crate::a::A;")]), [["a", "all/b"]], "through a macro");
+    assert_eq!(cycles(&[by_macro, ("all/mod.rs", ""), ("all/b.rs", "use crate::a::A;")]), [["a", "all/b"]], "through a macro");
     let none: [[&str; 0]; 0] = [];
-    assert_eq!(circles(&[("a.rs", "// crate::b\n#[cfg(test)]\nmod tests { use crate::b; }"), b]), none, "comments and tests do not count");
-    assert_eq!(circles(&[("a/mod.rs", "use self::b::B;"), ("a/b.rs", "use super::A;")]), none, "a module and its parts are one");
+    assert_eq!(cycles(&[("a.rs", "// crate::b\n#[cfg(test)]\nmod tests { use crate::b; }"), b]), none, "comments and tests do not count");
+    assert_eq!(cycles(&[("a/mod.rs", "use self::b::B;"), ("a/b.rs", "use super::A;")]), none, "a module and its parts are one");
 }
 
-/// The comments of a file, each as one line of text, with the number of its last line.
-fn comments(text: &str) -> Vec<(usize, String)> {
-    let mut found: Vec<(usize, String)> = Vec::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let Some(comment) = line.trim_start().strip_prefix("//") else { continue };
-        let comment = comment.trim_start_matches(['/', '!']).trim();
-        match found.last_mut().filter(|(last, _)| last + 1 == number) {
-            Some((last, whole)) => {
-                *last = number;
-                whole.push_str(comment);
-                whole.push(' ');
-            }
-            None => found.push((number, format!("{comment} "))),
-        }
-    }
-    found
+/// Splits text into lowercase words, also inside `snake_case` and `CamelCase` names.
+fn words(text: &str) -> impl Iterator<Item = Vec<u8>> {
+    let is_same_word = |a: &u8, b: &u8| a.is_ascii_alphabetic() && (b.is_ascii_lowercase() || a.is_ascii_uppercase() && b.is_ascii_uppercase());
+    text.as_bytes().chunk_by(is_same_word).filter(|word| word.len() > 3).map(<[u8]>::to_ascii_lowercase)
 }
 
 #[test]
-fn comments_are_plain_english() {
+fn names_and_comments_use_the_usual_terms() {
     let mut wrong = Vec::new();
-    let files = crate_names().into_iter().flat_map(|owner| files_below(&sources(&owner), "rs"));
-    for file in files.filter(|file| !NOT_REWRITTEN.iter().any(|folder| file.starts_with(crates().join(folder)))) {
+    for file in files_below(&crates(), "rs") {
         let text = std::fs::read_to_string(&file).expect("a readable file");
         if text.starts_with("// Generated by") {
             continue;
         }
-        for (number, comment) in comments(&text) {
-            for (phrase, better) in NOT_PLAIN.iter().filter(|(phrase, _)| comment.contains(phrase)) {
-                wrong.push(format!("{}:{number}: not \"{}\" but {better}", file.display(), phrase.trim()));
-            }
-            // "There is no" is right. "It is no batch" is German: in English it is not a batch.
-            let is_german = |(at, _): (usize, &str)| {
-                let (before, after) = (&comment[..at], &comment[at + " is no ".len()..]);
-                !before.to_lowercase().ends_with("there") && !["longer", "more"].iter().any(|word| after.starts_with(word))
-            };
-            if comment.match_indices(" is no ").any(is_german) {
-                wrong.push(format!("{}:{number}: not \"is no\" but \"is not a\"", file.display()));
+        // Strings are skipped, because released output must stay.
+        let used: BTreeSet<_> = text.lines().flat_map(|line| line.split('"').step_by(2)).flat_map(words).collect();
+        for (word, term) in VOCABULARY {
+            if ["", "s", "ed"].iter().any(|suffix| used.contains(format!("{word}{suffix}").as_bytes())) {
+                wrong.push(format!("{}: write {term}, not {word}", file.display()));
             }
         }
         // Tables, drawings and single long words may be wider.

@@ -1,9 +1,9 @@
-//! Which file of a crate uses which, and the circles in that.
+//! Which file of a crate uses which, and the cycles in that.
 //!
 //! A file uses another when a `use` or a path in its code leads there, also through `pub use`. A macro that picks a module
 //! by its name (`handlers::$handler::handle`) uses all of them. Tests may use everything and are left out.
 //!
-//! A module and the modules in it are one thing in several files, so they make no circle by themselves. One that goes on
+//! A module and the modules in it are one thing in several files, so they make no cycle by themselves. One that goes on
 //! without the module that holds them all does count.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,25 +26,25 @@ struct Source {
     globs: Vec<Vec<String>>,
 }
 
-/// Returns the circles of a crate, each as the paths of its files below `src` without `.rs` and `/mod.rs`, in alphabetical order.
-pub(crate) fn circles(src: &Path, files: &[PathBuf]) -> Vec<Vec<String>> {
+/// Returns the cycles of a crate, each as the paths of its files below `src` without `.rs` and `/mod.rs`, in alphabetical order.
+pub(crate) fn cycles(src: &Path, files: &[PathBuf]) -> Vec<Vec<String>> {
     let sources = read(src, files);
     let edges: BTreeMap<&Module, BTreeSet<&Module>> =
         sources.iter().map(|(module, source)| (module, used(&sources, module, source))).collect();
-    let mut circles = Vec::new();
+    let mut cycles = Vec::new();
     let mut rest = vec![edges.keys().copied().collect::<BTreeSet<_>>()];
     while let Some(modules) = rest.pop() {
-        for circle in knots(&edges, &modules) {
-            let outermost = circle.iter().copied().min_by_key(|module| module.len()).expect("a circle has files");
-            if circle.iter().all(|module| module.starts_with(outermost)) {
-                rest.push(circle.iter().copied().filter(|&module| module != outermost).collect());
+        for cycle in knots(&edges, &modules) {
+            let outermost = cycle.iter().copied().min_by_key(|module| module.len()).expect("a cycle has files");
+            if cycle.iter().all(|module| module.starts_with(outermost)) {
+                rest.push(cycle.iter().copied().filter(|&module| module != outermost).collect());
             } else {
-                circles.push(circle.iter().map(|module| module.join("/")).collect());
+                cycles.push(cycle.iter().map(|module| module.join("/")).collect());
             }
         }
     }
-    circles.sort();
-    circles
+    cycles.sort();
+    cycles
 }
 
 fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
