@@ -8,16 +8,16 @@ use std::process::Command;
 /// `git archive` puts its commit in the place of this text, as `.gitattributes` tells it to.
 const ARCHIVED: &str = "$Format:%H$";
 
-/// Returns git's answer about the repository whose top is this package. Left to itself, git would
-/// also search the folders above and the environment, which may name another project's repository.
+/// Runs git on the repository rooted at this package. By default git would also search parent
+/// directories and the environment, and might find another project's repository.
 fn git(words: &[&str]) -> Option<String> {
     let output = Command::new("git").arg("--git-dir=.git").args(words).env_remove("GIT_COMMON_DIR").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
     output.status.success().then(|| text.trim_end().to_owned())
 }
 
-/// Makes cargo run this script again when HEAD moves. Cargo takes a missing file for a changed one,
-/// so only paths that exist are named.
+/// Makes cargo run this script again when HEAD moves. Cargo treats a missing file as changed, so
+/// only paths that exist are named.
 fn watch_head() -> Option<()> {
     let (own, common) = (git(&["rev-parse", "--git-dir"])?, git(&["rev-parse", "--git-common-dir"])?);
     let (own, common) = (Path::new(&own), Path::new(&common));

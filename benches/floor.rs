@@ -1,5 +1,4 @@
-//! The floor of the comparison: a server that does only the least that a machine must do to take
-//! and return records. Any Kafka client can talk to it.
+//! The benchmark's lower bound: a minimal Kafka-compatible server that stores and returns records.
 //!
 //!     cargo run --release --example floor -- PORT DIR [PARTITIONS [FOLLOWER_PORT ...]]
 //!
@@ -35,8 +34,7 @@ use ottla::protocol::messages::{
     ApiVersionsResponse, InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
 };
 
-/// The requests that are served, with their lowest and highest version. The highest is the last one
-/// with a fixed layout.
+/// The served APIs and version ranges. Each range ends before the flexible versions.
 const SERVED: [(ApiKey, i16, i16); 6] = [
     (ApiKey::Produce, 3, 7),
     (ApiKey::Fetch, 4, 10),
@@ -78,7 +76,7 @@ fn send_file(stream: &TcpStream, file: &File, position: &mut u64, len: usize) ->
     Ok(rustix::fs::sendfile(stream, file, Some(position), len)?)
 }
 
-/// A copy through memory would not be the least that the machine must do.
+/// Unsupported: copying through memory would not be a lower bound.
 #[cfg(not(target_os = "linux"))]
 fn send_file(_: &TcpStream, _: &File, _: &mut u64, _: usize) -> io::Result<usize> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "the floor of a fetch needs the sendfile of Linux"))

@@ -1,5 +1,4 @@
-//! The load of the comparison: a client that is the same for every broker, and uses as little
-//! processor time as possible.
+//! The benchmark's load generator: a low-overhead client that is the same for every broker.
 //!
 //!     cargo run --release --example load -- WHAT HOST:PORT [NAME=VALUE ...]
 //!
@@ -286,8 +285,7 @@ impl Load<'_> {
         }
     }
 
-    /// Returns whether all partitions can be read. Apache Kafka returns the name of a new leader
-    /// some moments before it leads.
+    /// Returns whether all partitions are readable. Kafka advertises a leader before it is ready.
     fn can_be_read(&self, connection: &mut Connection) -> anyhow::Result<bool> {
         let offsets = vec![0; usize::try_from(self.partitions()?)?];
         connection.send(&fetch_request(&self.topic(), &offsets, 0))?;
@@ -430,7 +428,7 @@ impl Load<'_> {
         Ok(connection)
     }
 
-    /// Says "ready" on standard error when the measured time begins.
+    /// Runs the `producers` load. Prints "ready" to stderr when the measurement begins.
     fn producers(&self) -> anyhow::Result<Value> {
         let (partitions, depth): (i32, usize) = (self.partitions()?, self.setting("depth", 5)?);
         let length = Duration::from_secs_f64(self.setting("seconds", 5.0)?);
@@ -500,8 +498,7 @@ impl Load<'_> {
             }
         }
         let total = (rate * (seconds + warm_up)) as u64;
-        // After a stall many records are due. With this limit, the batch for each partition stays
-        // far below what a broker accepts.
+        // Cap the burst after a stall, so that batches stay far below the broker's limit.
         let most_at_once = (partitions * (100_000 / (record_bytes + 20)).max(1)) as u64;
         let unmeasured = (rate * warm_up) as u64;
         let was_refused = AtomicBool::new(false);
@@ -512,8 +509,7 @@ impl Load<'_> {
         let mut latencies = thread::scope(|scope| -> anyhow::Result<Vec<u64>> {
             let was_refused = &was_refused;
             let heard = scope.spawn(move || -> anyhow::Result<()> {
-                // This ends with the connection. The sender closes it after the time by which the
-                // last response must have arrived.
+                // Ends when the sender closes the connection, after the last response's deadline.
                 while let Ok(response) = answers.receive_as::<ProduceRequest>() {
                     answered.try_recv().context("a response without a request")?;
                     for partition in response.responses.iter().flat_map(|topic| &topic.partition_responses) {
@@ -540,8 +536,7 @@ impl Load<'_> {
                 }
                 Ok(latencies)
             });
-            // By default the kernel may end a sleep 50 us late, which would be counted as the
-            // broker's delay.
+            // The default 50 us timer slack would count as broker latency.
             #[cfg(target_os = "linux")]
             rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1))?;
             let (mut sent, mut sent_at) = (0u64, start);
@@ -567,8 +562,7 @@ impl Load<'_> {
                         lateness.push(u64::try_from(late.as_micros())?);
                         held_back += u64::from(must_wait);
                     }
-                    // A single record goes to each partition in turn, and several records are
-                    // spread over all partitions.
+                    // Distribute the records round-robin over the partitions.
                     builders[n as usize % partitions].append(now_ms(), None, Some(&value), &[])?;
                 }
                 sent = due_now;
@@ -664,13 +658,11 @@ impl Load<'_> {
     }
 }
 
-/// Returns the value below which this share of sorted microseconds lies, in milliseconds.
 fn percentile_ms(sorted_us: &[u64], share: f64) -> Option<f64> {
     sorted_us.get(((sorted_us.len() as f64 * share) as usize).min(sorted_us.len().saturating_sub(1))).map(|&us| us as f64 / 1e3)
 }
 
-/// Keeps `depth` copies of a produce request under way until `end`. Returns the microseconds until
-/// each response.
+/// Keeps `depth` produce requests in flight until `end`. Returns their latencies in microseconds.
 fn keep_producing(connection: &mut Connection, frame: &[u8], depth: usize, end: Instant) -> anyhow::Result<Vec<u64>> {
     let (mut sent, mut latencies) = (VecDeque::new(), Vec::new());
     loop {
@@ -692,7 +684,7 @@ fn due_times(batch: &[u8]) -> anyhow::Result<Vec<u64>> {
     for view in ottla::protocol::batch::Batches::new(batch) {
         for record in view?.records() {
             let value = record?.value.context("a record of this load has a value")?;
-            due.push(u64::from_be_bytes(*value.first_chunk().context("and it begins with its time")?));
+            due.push(u64::from_be_bytes(*value.first_chunk().context("the value lacks its due time")?));
         }
     }
     Ok(due)

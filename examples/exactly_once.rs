@@ -56,8 +56,7 @@ async fn main() -> anyhow::Result<()> {
     }
 }
 
-/// Returns whether the transaction could be aborted after this error, so that the program can
-/// continue.
+/// Returns whether the error is abortable, so that the program can continue.
 fn may_go_on(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(ClientError::Transaction(TransactionError::Abortable(_)) | ClientError::TimedOut { .. }))
 }

@@ -1,4 +1,4 @@
-//! Kafka Connect: what a connector of one's own implements.
+//! The Kafka Connect API for custom connectors.
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -1,6 +1,5 @@
-//! The code of a program such as `kafka-topics`: it replaces itself with the `ottla` in the same
-//! directory, which selects the tool by the name under which it was called. All these programs
-//! together need hardly more space than one.
+//! The launcher behind programs such as `kafka-topics`. It execs the `ottla` in the same directory,
+//! which selects the tool by `argv[0]`, so each program takes almost no disk space.
 //!
 //! This file is not a part of the library: each file in `src/bin` includes it.
 

@@ -1,4 +1,5 @@
-//! Gives a node, which knows no schema, the validator of the serializers' crate, which knows no node.
+//! Adapts the schema validator of `ottla-serdes` to the broker, so that neither crate depends on
+//! the other.
 //!
 //! This file is not a part of the library: `src/bin/ottla.rs` includes it.
 

@@ -46,7 +46,7 @@ const KEYS: &[&str] = &[
     "key",
 ];
 
-/// The names that are specific to one broker.
+/// The broker-specific values (port and directory) to normalize in responses.
 pub(crate) struct Names {
     port: u16,
     directory: String,
@@ -120,8 +120,7 @@ pub(crate) struct Pairs {
 }
 
 impl Pairs {
-    /// Returns whether the texts are equal except for ids, and the ids match the known pairs. New
-    /// ids become pairs.
+    /// Returns whether the strings are equal up to paired ids. New ids become pairs.
     fn same(&mut self, ours: &str, apache: &str) -> bool {
         if MARKED_ID.replace_all(ours, "<id>") != MARKED_ID.replace_all(apache, "<id>") {
             return false;
@@ -214,7 +213,7 @@ fn pair_up(ours: &[Value], apache: &[Value], pairs: &Pairs) -> Vec<Value> {
 }
 
 fn by_key(elements: &[Value]) -> Option<BTreeMap<String, &Value>> {
-    // Ids identify elements, but they differ between the two sides.
+    // Random ids differ between the brokers, so they cannot serve as keys.
     let tells = |value: Option<&Value>| value.is_some_and(|value| value.as_str().is_none_or(|text| !MARKED_ID.is_match(text)));
     let key = KEYS.iter().find(|key| elements.iter().all(|element| tells(element.get(**key))))?;
     let show = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -260,7 +259,7 @@ impl Listed {
         for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#')) {
             let columns: Vec<&str> = line.split(" | ").map(str::trim).collect();
             let [request, path, ours, apache, reason] = columns[..] else {
-                return Err(format!("differences.txt:{}: five columns are wanted", number + 1));
+                return Err(format!("differences.txt:{}: expected five columns", number + 1));
             };
             let (api, section) = request.split_once(' ').unwrap_or((request, "*"));
             entries.push(Entry {
@@ -290,7 +289,6 @@ impl Listed {
         found.map(|entry| entry.seen += usize::from(count)).is_some()
     }
 
-    /// Returns how many differences were covered.
     pub(crate) fn seen(&self) -> usize {
         self.entries.iter().map(|entry| entry.seen).sum()
     }

@@ -57,7 +57,7 @@ const LOADING_ERRORS: &[i64] = &[14, 15, 16];
 /// LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, CONCURRENT_TRANSACTIONS, UNKNOWN_TOPIC_ID,
 /// INCONSISTENT_TOPIC_ID.
 const EARLY_ERRORS: &[i64] = &[3, 5, 6, 51, 100, 103];
-/// The beginnings of the names of requests that change nothing.
+/// The name prefixes of read-only requests.
 const QUESTIONS: &[&str] = &[
     "Describe",
     "Heartbeat",
@@ -92,7 +92,7 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
             _ => places.push(argument),
         }
     }
-    let [ours, apache] = &places[..] else { return Err("two of PORT=DIRECTORY are wanted: ours, Apache's".into()) };
+    let [ours, apache] = &places[..] else { return Err("expected two PORT=DIRECTORY arguments: ours, then Apache's".into()) };
     let folder = message::in_checkout("tests/interop/differential");
     let is_secured = !users.is_empty();
     let messages = Messages::read()?;
@@ -150,10 +150,9 @@ struct Test<'a> {
     /// For each connection, the request whose response was not read yet.
     under_way: BTreeMap<String, (String, i16)>,
     pairs: Pairs,
-    /// Errors of steps whose variables have no value, because one of the brokers does not serve the
-    /// API.
+    /// Errors from unset variables whose source API one of the brokers does not serve.
     unknown: BTreeSet<String>,
-    /// The users with limited rights, and how many of their requests were refused.
+    /// The users with limited permissions, and the number of denied requests.
     users: Vec<String>,
     refused: usize,
     requests: usize,
@@ -170,7 +169,7 @@ impl Test<'_> {
                 self.apache.close(&step.connection);
             }
             Action::Receive => {
-                let (api, version) = self.under_way.remove(&step.connection).ok_or("nothing is under way")?;
+                let (api, version) = self.under_way.remove(&step.connection).ok_or("no request is in flight")?;
                 let answers = (self.ours.receive(&step.connection)?, self.apache.receive(&step.connection)?);
                 self.judge(step, &api, version, &answers)?;
             }
@@ -214,8 +213,7 @@ impl Test<'_> {
         let pause = || std::thread::sleep(Duration::from_millis(40));
         self.ours.send(connection, api, version, body)?;
         self.apache.send(connection, api, version, body)?;
-        // With acks=0 there is no response. The broker handles the next request on the connection
-        // after this one.
+        // With acks=0 there is no response, but later requests are still ordered after it.
         if has_no_response(request) {
             return Ok(self.without_answer(connection));
         }

@@ -49,7 +49,7 @@ impl Messages {
     }
 
     fn encode_fields(&self, message: &Message, fields: &[Field], version: i16, value: &Value, writer: &mut Writer) -> Result<()> {
-        let given = value.as_object().ok_or_else(|| format!("{}: an object is wanted, not {value}", message.name))?;
+        let given = value.as_object().ok_or_else(|| format!("{}: expected an object, not {value}", message.name))?;
         if let Some(unknown) = given.keys().find(|key| !fields.iter().any(|field| json_name(field) == **key)) {
             return Err(format!("{} has no field {unknown}", message.name));
         }
@@ -116,7 +116,7 @@ impl Messages {
             }
             Type::Array(_) if value.is_null() => put_len(writer, None, compact, 4),
             Type::Array(element) => {
-                let elements = value.as_array().ok_or_else(|| format!("an array is wanted, not {value}"))?;
+                let elements = value.as_array().ok_or_else(|| format!("expected an array, not {value}"))?;
                 put_len(writer, Some(elements.len()), compact, 4);
                 for value in elements {
                     self.encode_value(message, element, false, compact, version, value, writer)?;
@@ -218,8 +218,7 @@ fn structure<'a>(message: &'a Message, name: &str) -> Result<&'a [Field]> {
     message.structs.get(name).map(Vec::as_slice).ok_or_else(|| format!("{}: no structure {name}", message.name))
 }
 
-/// Returns whether the structure can be null. In this case a byte in front of it says whether it
-/// exists.
+/// Returns whether the structure is nullable, and so is preceded by a presence byte.
 fn nullable_struct(field: &Field, version: i16) -> bool {
     matches!(field.type_, Type::Struct(_)) && within(field.nullable, version)
 }
@@ -251,15 +250,15 @@ fn default_of(field: &Field, structs: &BTreeMap<String, Vec<Field>>) -> Value {
 }
 
 fn encode_scalar(kind: &str, value: &Value, writer: &mut Writer) -> Result<()> {
-    let number = || value.as_i64().or_else(|| value.as_u64().map(|n| n as i64)).ok_or_else(|| format!("a number is wanted, not {value}"));
+    let number = || value.as_i64().or_else(|| value.as_u64().map(|n| n as i64)).ok_or_else(|| format!("expected a number, not {value}"));
     match kind {
-        "bool" => writer.bool(value.as_bool().ok_or_else(|| format!("true or false is wanted, not {value}"))?),
+        "bool" => writer.bool(value.as_bool().ok_or_else(|| format!("expected true or false, not {value}"))?),
         "int8" => writer.i8(number()? as i8),
         "int16" | "uint16" => writer.i16(number()? as i16),
         "int32" | "uint32" => writer.i32(number()? as i32),
         "int64" => writer.i64(number()?),
-        "float64" => writer.f64(value.as_f64().ok_or_else(|| format!("a number is wanted, not {value}"))?),
-        "uuid" => writer.uuid(value.as_str().and_then(|text| text.parse().ok()).ok_or_else(|| format!("a uuid is wanted, not {value}"))?),
+        "float64" => writer.f64(value.as_f64().ok_or_else(|| format!("expected a number, not {value}"))?),
+        "uuid" => writer.uuid(value.as_str().and_then(|text| text.parse().ok()).ok_or_else(|| format!("expected a uuid, not {value}"))?),
         other => return Err(format!("no type {other}")),
     }
     Ok(())

@@ -26,7 +26,6 @@ use serde_json::{Map, Value};
 
 use crate::special;
 
-/// A line of a scenario file.
 #[derive(Clone, Debug)]
 pub(crate) struct Step {
     /// The file and the line, for example `groups.txt:12`.
@@ -66,7 +65,6 @@ pub(crate) enum VersionChoice {
     Range(i16, i16),
 }
 
-/// Reads the steps of one file.
 pub(crate) fn read(path: &Path) -> Result<Vec<Step>, String> {
     let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let name = path.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
@@ -86,7 +84,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Step>, String> {
         if let Some(title) = whole.strip_prefix("== ") {
             section = title.trim().to_owned();
         } else if let Some(rest) = whole.strip_prefix("defaults ") {
-            let (api, body) = rest.split_once(' ').ok_or_else(|| format!("{place}: an API and its fields are wanted"))?;
+            let (api, body) = rest.split_once(' ').ok_or_else(|| format!("{place}: expected an API and its fields"))?;
             let body = Parser::whole(body).map_err(|error| format!("{place}: {error}"))?;
             defaults.insert(api.to_owned(), body.as_object().cloned().unwrap_or_default());
         } else {
@@ -154,8 +152,7 @@ fn versions(text: &str) -> Result<VersionChoice, String> {
     })
 }
 
-/// Replaces `$name` in `value` by the variable's value. Inside a longer string, it is replaced by
-/// the value's text.
+/// Substitutes variables for `$name` in `value`; as text, if inside a longer string.
 pub(crate) fn substitute(value: &Value, variables: &BTreeMap<String, Value>) -> Result<Value, String> {
     Ok(match value {
         Value::String(text) if text.contains('$') => {
@@ -226,7 +223,7 @@ impl<'a> Parser<'a> {
         let end = self.rest.find(|c: char| c.is_whitespace() || ",:[]{}\"".contains(c)).unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
         if word.is_empty() {
-            return Err(format!("a value is wanted at: {rest}"));
+            return Err(format!("expected a value at: {rest}"));
         }
         self.rest = rest;
         Ok((word.to_owned(), false))
@@ -246,7 +243,7 @@ impl<'a> Parser<'a> {
             while !self.take('}') {
                 let (key, _) = self.text()?;
                 if !self.take(':') {
-                    return Err(format!("a colon is wanted behind {key}"));
+                    return Err(format!("expected a colon after {key}"));
                 }
                 map.insert(key, self.value()?);
                 self.take(',');

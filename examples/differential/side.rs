@@ -108,8 +108,7 @@ impl<'a> Side<'a> {
         Ok(())
     }
 
-    /// Returns the response to the last request. A closed connection and a missing response are
-    /// results too.
+    /// Returns the last request's response. A disconnect or timeout is a result too.
     pub(crate) fn receive(&mut self, connection: &str) -> Result<Value, String> {
         let open = self.connections.get_mut(connection).ok_or_else(|| format!("no connection {connection}"))?;
         let (key, version) = open.waiting.take().ok_or_else(|| format!("nothing was sent on connection {connection}"))?;

@@ -1,5 +1,4 @@
-//! Values in a scenario that stand for bytes: record batches, messages inside messages, hexadecimal
-//! numbers.
+//! Scenario values that stand for bytes: record batches, embedded messages and hex strings.
 //!
 //! | Written | Means |
 //! |---|---|
@@ -35,7 +34,7 @@ pub(crate) fn text(value: &Value) -> Option<String> {
 /// Returns the bytes that a value stands for.
 pub(crate) fn bytes(messages: &Messages, value: &Value) -> Result<Bytes, String> {
     match special(value) {
-        None => value.as_str().map(|text| Bytes::from(text.to_owned())).ok_or_else(|| format!("bytes are wanted, not {value}")),
+        None => value.as_str().map(|text| Bytes::from(text.to_owned())).ok_or_else(|| format!("expected bytes, not {value}")),
         Some(("hex", given)) => {
             let digits = given.as_str().unwrap_or_default();
             (0..digits.len() / 2).map(|i| u8::from_str_radix(&digits[2 * i..2 * i + 2], 16).map_err(|error| error.to_string())).collect()
@@ -141,8 +140,7 @@ fn batch(given: &Value) -> Result<Bytes, String> {
             bytes[at..at + field.len()].copy_from_slice(&field);
         }
     }
-    // This sets the producer's fields, which need not be consistent, and calculates the checksum
-    // again.
+    // Sets the producer fields, even inconsistent ones, and recomputes the checksum.
     let mut view = BatchViewMut::parse(&mut bytes).map_err(|error| error.to_string())?;
     let transactional = batch.transactional || view.header().is_transactional();
     view.set_producer_state(batch.producer_id, batch.producer_epoch, batch.base_sequence, transactional);

@@ -11,9 +11,9 @@ use crate::{Test, has_error, has_no_response, is_question};
 const REFUSALS: &[i64] = &[29, 30, 31, 53, 65];
 
 impl Test<'_> {
-    /// Tries the users with limited rights. Returns whether the request was carried out.
+    /// Tries the users with limited permissions. Returns whether the request was executed.
     pub(crate) fn ask_as_users(&mut self, step: &Step, request: &Request, version: i16, now: bool) -> Result<bool, String> {
-        // Apache's broker never sends its refusal of this request.
+        // Apache Kafka never responds when it denies this request.
         let is_lost = request.api == "DescribeUserScramCredentials" && request.body["users"].is_null();
         // On our broker only the user who began a fetch session can continue it.
         let is_in_session = request.api == "Fetch" && request.body.get("sessionId").is_some();

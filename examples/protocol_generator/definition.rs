@@ -192,8 +192,7 @@ fn message(head: &Line<'_>, body: &[Line<'_>]) -> Result<Message, LineError> {
     Ok(message)
 }
 
-/// Parses the fields at one depth of indentation. Adds the structures that they contain to
-/// `structs`.
+/// Parses the fields at one indentation level, and adds nested structures to `structs`.
 fn fields(lines: &mut &[Line<'_>], indent: usize, structs: &mut BTreeMap<String, Vec<Field>>) -> Result<Vec<Field>, LineError> {
     let mut result = Vec::new();
     while let Some((line, rest)) = lines.split_first().filter(|(line, _)| line.indent == indent) {

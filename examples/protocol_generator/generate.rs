@@ -548,8 +548,7 @@ impl Context<'_> {
     fn json(&self, out: &mut String, fields: &[Field], visibility: &str) {
         let uses_version =
             fields.iter().any(|field| contains_struct(&field.type_) || self.condition(field.versions, self.message.versions).is_some());
-        // Few messages are ever printed, and the compiler generates code for an inline function only
-        // where it is used.
+        // Inline functions are compiled only where used, and few messages are ever printed.
         out.push_str("    #[inline]\n");
         let _ = writeln!(out, "    {visibility}fn to_json(&self, {}: i16) -> Value {{", if uses_version { "version" } else { "_version" });
         let _ = writeln!(out, "        {}map = Map::new();", if fields.is_empty() { "let " } else { "let mut " });
@@ -575,8 +574,7 @@ impl Context<'_> {
         out.push_str("        Value::Object(map)\n    }\n");
     }
 
-    /// Writes a method that visits all error codes, for a structure of a response that contains
-    /// any.
+    /// Generates `each_error_code` for a response structure that contains error codes.
     fn error_codes(&self, out: &mut String, fields: &[Field], visibility: &str) {
         if self.message.kind != "response" || !self.has_error_code(fields) {
             return;

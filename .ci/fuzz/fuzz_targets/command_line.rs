@@ -1,4 +1,4 @@
-//! Half a command line, as completion reads it for each shell.
+//! Fuzzes shell completion with partial command lines.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! What Connect's workers tell each other in their group, and the records of their config and status topics.
+//! Fuzzes Connect's group protocol and the records of its config and status topics.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! A standalone worker's file of offsets, a connector's file, and the references and URLs in a connector's config.
+//! Fuzzes standalone offset files, connector files, and references and URLs in connector configs.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

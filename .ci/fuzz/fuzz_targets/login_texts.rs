@@ -1,4 +1,4 @@
-//! A command line, the files of AWS, what a `credential_process` or STS answers, and `NO_PROXY`.
+//! Fuzzes command lines, AWS config files, `credential_process` and STS responses, and `NO_PROXY`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

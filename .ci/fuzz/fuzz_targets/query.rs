@@ -29,7 +29,7 @@ fuzz_target!(|bytes: &[u8]| {
         shown: AS_BYTES,
     };
     let (Ok(of_some), Ok(of_all)) = (some.select(&record, false), all.select(&record, false)) else { return };
-    // A part of the value that is not read may be too deep, and a value that is not read may be anything.
+    // Unread parts of the value may be nested too deeply, and an unread value may be anything.
     let is_too_deep = all.notices("").iter().any(|notice| notice.ends_with("levels"));
     assert!(of_some == of_all || is_too_deep || !some.reads()[1] || filter.contains("now"));
 });

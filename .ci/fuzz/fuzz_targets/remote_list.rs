@@ -1,4 +1,4 @@
-//! The records of the two topics of tiered storage, the decisions on them, and the store's marker.
+//! Fuzzes tiered storage's two internal topics, the decisions based on them, and the store marker.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! The body of a request. The first byte chooses among the served APIs, and the second among its versions.
+//! Fuzzes request bodies. The first byte selects a served API, and the second a version.
 #![no_main]
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Both halves of a login with each mechanism: the input replaces a part of one message.
+//! Fuzzes the client and server of each SASL mechanism: the input replaces part of one message.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -42,7 +42,7 @@ static NODE: LazyLock<Node> = LazyLock::new(|| {
     Node { server, clients, user }
 });
 
-/// Nothing waits, because there is no issuer to ask.
+/// Resolves a future immediately. None is ever pending, because no token issuer is configured.
 fn ready<T>(future: impl Future<Output = T>) -> T {
     let Poll::Ready(value) = std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop())) else { unreachable!() };
     value

@@ -1,5 +1,5 @@
-//! Records in the formats of SQL. Only the record is ever to blame, the columns in use do not change
-//! what is refused, and what was read can be written and read again.
+//! Fuzzes SQL's record formats. Every error must be a data error, column projection must not change
+//! which records are rejected, and decoded rows must round-trip.
 #![no_main]
 
 use std::sync::{Arc, LazyLock};

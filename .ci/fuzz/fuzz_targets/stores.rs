@@ -5,7 +5,7 @@ use libfuzzer_sys::fuzz_target;
 use ottla::security::stores::Store;
 
 fuzz_target!(|data: &[u8]| {
-    // Without a password, no checksum keeps changed bytes from the parsers.
+    // Without a password the integrity check is skipped, so mutated bytes reach the parsers.
     for password in [None, Some("store-secret")] {
         let _ = Store::read(data, password).and_then(|store| store.identities("key-secret"));
     }

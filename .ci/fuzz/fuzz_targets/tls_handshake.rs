@@ -1,4 +1,4 @@
-//! What a client may send to a listener that requires certificates. No bytes may finish a handshake.
+//! Fuzzes a listener that requires client certificates. No input may complete a handshake.
 #![no_main]
 
 use std::sync::LazyLock;

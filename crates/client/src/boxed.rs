@@ -1,4 +1,4 @@
-//! The return type of large asynchronous functions that no record passes through.
+//! Boxed future types for large async functions outside the record path, to reduce compile time.
 
 use std::pin::Pin;
 

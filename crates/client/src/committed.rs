@@ -1,5 +1,4 @@
-//! The offset that a group commits for a partition, which all clients share, and its form in a
-//! request.
+//! A committed offset, as all clients use it, and its conversion for OffsetCommit.
 //!
 //! Source: `org.apache.kafka.clients.consumer.OffsetAndMetadata`.
 
@@ -9,7 +8,7 @@ use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 
-/// A position in a partition, with what a group stores beside it.
+/// An offset to commit, with its leader epoch and metadata string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OffsetAndMetadata {
     /// The offset of the next record to read.
@@ -25,13 +24,11 @@ impl From<i64> for OffsetAndMetadata {
     }
 }
 
-/// Returns the offsets in the form that OffsetCommit takes, each topic with its name.
 pub(super) fn offset_commit_topics(offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) -> Vec<OffsetCommitRequestTopic> {
     offset_commit_topics_by_id(offsets.iter().map(|(partition, offset)| (partition, Uuid::ZERO, offset)))
 }
 
-/// Returns the offsets in the form that OffsetCommit takes, each topic with its name and its id,
-/// which versions from 10 on use instead.
+/// Groups offsets by topic for OffsetCommit, with both the name and the id (version 10 and later).
 pub fn offset_commit_topics_by_id<'a>(
     offsets: impl IntoIterator<Item = (&'a TopicPartition, Uuid, &'a OffsetAndMetadata)>,
 ) -> Vec<OffsetCommitRequestTopic> {

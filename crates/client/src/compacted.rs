@@ -1,8 +1,6 @@
-//! A compacted topic of one partition in which a service keeps its state: its creation, and a
-//! reader that follows it from its first record.
+//! Creates and reads the single-partition compacted topic in which a service stores its state.
 //!
-//! Invariant: the reader never skips and never starts again. If the topic no longer continues what
-//! it has read, it says so.
+//! Invariant: the reader never skips records or restarts. It fails if the log has diverged.
 
 use std::time::Duration;
 
@@ -48,15 +46,14 @@ pub enum ReadError {
     /// Another attempt may succeed.
     #[error(transparent)]
     Unavailable(#[from] ClientError),
-    /// The reader cannot continue. The text is a predicate for the topic.
+    /// A fatal error. The string completes a sentence whose subject is the topic.
     #[error("{0}")]
     Broken(String),
 }
 
-/// How far a reader has come.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadPosition {
-    /// `None` until the broker has told where the topic begins.
+    /// `None` until the broker has reported the log start offset.
     next: Option<i64>,
     /// The leader epoch of the last batch, by which a broker recognizes a log that has diverged.
     epoch: Option<i32>,
@@ -238,7 +235,7 @@ fn apply_batches(bytes: &Bytes, position: &mut ReadPosition, apply: &mut dyn FnM
         records.retain(|record| record.offset >= position.offset());
         apply(header, &records);
         position.next = Some(header.next_offset());
-        // A broker may have forgotten the epochs of old batches, and would take that for divergence.
+        // A broker may have dropped the epochs of old batches, and would then report divergence.
         position.epoch = position.is_at_end().then_some(header.partition_leader_epoch);
     }
     Ok(())

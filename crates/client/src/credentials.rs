@@ -1,5 +1,5 @@
-//! What a client needs for a secured listener: the authorities that it trusts, its certificate, and
-//! its login. Source: `ChannelBuilders.clientChannelBuilder`.
+//! A client's trusted CAs, certificate and SASL credentials.
+//! Source: `ChannelBuilders.clientChannelBuilder`.
 
 use std::sync::Arc;
 
@@ -20,14 +20,14 @@ pub(super) const GSSAPI: &str = "GSSAPI";
 pub struct Credentials {
     tls: Option<Arc<ClientTls>>,
     pub(super) mechanism: Option<Mechanism>,
-    /// Where to find the hosts that TLS and Kerberos authenticate.
+    /// Maps the advertised hosts, which TLS and Kerberos authenticate, to reachable addresses.
     pub(super) address_map: AddressMap,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Mechanism {
     Supported(Arc<SaslClient>),
-    /// The login fails, but only after the broker has said what it offers.
+    /// No mechanism is set. Authentication fails after the handshake, to list the broker's.
     Missing,
 }
 

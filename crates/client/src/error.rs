@@ -1,5 +1,4 @@
-//! The errors of a client, in the order in which they can happen: properties, connecting, a
-//! request, its response.
+//! Client errors: configuration, connection, request and broker errors.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,8 +8,7 @@ use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
 use super::config::ConfigError;
 use super::conn::{AuthenticationError, ConnectFailures, Disconnect, RequestError};
 
-/// Why a call failed. It is cheap to clone, because one failed request fails every item that was in
-/// it.
+/// Why a call failed. Cheap to clone, because a failed request fails all of its items.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
     #[error(transparent)]
@@ -24,8 +22,7 @@ pub enum ClientError {
     /// A broker responded with an error.
     #[error(transparent)]
     Api(#[from] ApiError),
-    /// The time limit of the call is over; `last` is the error after which it was about to try
-    /// again.
+    /// The call timed out. `last` is the most recent retriable error.
     #[error("{call} did not finish within {} ms{}", timeout.as_millis(), Cause(last.as_deref()))]
     TimedOut { call: &'static str, timeout: Duration, last: Option<Box<ClientError>> },
     /// A transaction cannot continue, or the call is not allowed in its current state.
@@ -91,8 +88,7 @@ impl From<ErrorCode> for ClientError {
 /// what the program can still do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
-    /// Another producer with the same transactional id has started since, so this one can only be
-    /// closed.
+    /// A newer producer has the same transactional id, so this one can only be closed.
     #[error(
         "Producer with transactionalId '{transactional_id}' and {} has been fenced by another producer with the same transactionalId",
         Holder(*producer)
@@ -102,7 +98,7 @@ pub enum TransactionError {
     #[error("the transaction must be aborted: {0}")]
     Abortable(Box<ClientError>),
     /// The producer can only be closed.
-    #[error("the producer cannot go on: {0}")]
+    #[error("the producer cannot continue: {0}")]
     Fatal(Box<ClientError>),
     /// A record was not sent because its transaction was aborted first.
     #[error("Failing batch since transaction was aborted")]
@@ -113,7 +109,7 @@ pub enum TransactionError {
 }
 
 impl TransactionError {
-    /// Returns the error code of the broker that refused, if a broker did.
+    /// Returns the broker's error code, if the error came from a broker.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             TransactionError::Fenced { .. } => Some(ErrorCode::ProducerFenced),

@@ -1,4 +1,4 @@
-//! The order in which a reader names its partitions in a Fetch (KIP-74). Source: `PartitionStates`.
+//! Fair ordering of the partitions in a Fetch request (KIP-74). Source: `PartitionStates`.
 //!
 //! The partitions of a request share its limit, and a broker sends a batch above a limit only for
 //! the first partition that has records. So a partition that got records goes to the end, and one
@@ -31,19 +31,19 @@ impl<K: Ord + Clone> FetchOrder<K> {
         }
     }
 
-    /// Puts a partition behind all others unless it has a place.
+    /// Appends a partition unless it is already queued.
     pub fn join(&mut self, partition: &K) {
         if !self.turns.contains_key(partition) {
             self.move_to_end(partition);
         }
     }
 
-    /// Sorts the entries of a request, whose partitions have all joined.
+    /// Sorts a request's entries by queue position. All their partitions must be queued.
     pub fn sort<T>(&self, entries: &mut [T], partition_of: impl Fn(&T) -> &K) {
         entries.shared_sort_by_cached_key(|entry| self.turns.get(partition_of(entry)).copied());
     }
 
-    /// Has the partitions of a request join, and sorts its entries.
+    /// Queues a request's new partitions, and sorts its entries.
     pub fn arrange<T>(&mut self, entries: &mut [T], partition_of: impl Fn(&T) -> &K) {
         entries.iter().for_each(|entry| self.join(partition_of(entry)));
         self.sort(entries, partition_of);

@@ -12,13 +12,12 @@ use ottla_wire::protocol::codec::Request;
 type Ask = dyn Fn(Api) -> Result<(), String> + Send + Sync;
 type Meet = dyn Fn(Option<&str>, Vec<String>) + Send + Sync;
 
-/// A function that is called before each request that changes something. If it returns an error,
-/// which is the reason, the request is not sent.
+/// A callback that runs before each modifying request. An error from it blocks the request.
 #[derive(Clone)]
 pub struct ChangeGuard {
     ask: Arc<Ask>,
     meet: Option<Arc<Meet>>,
-    /// The change that the guarded client exists to make, if it has one.
+    /// The modifying API that this kind of client always needs, if any.
     purpose: Option<ApiKey>,
 }
 
@@ -50,8 +49,7 @@ impl ChangeGuard {
         ChangeGuard { purpose, ..self }
     }
 
-    /// Tells the guard which cluster the client has reached. Returns the change and the reason if
-    /// the client must not work there.
+    /// Reports the connected cluster to the guard. Returns the API and the reason if it is denied.
     pub(crate) fn meets(&self, cluster_id: Option<&str>, nodes: impl Iterator<Item = String>) -> Result<(), (ApiKey, String)> {
         let Some(meet) = &self.meet else { return Ok(()) };
         meet(cluster_id, nodes.collect());

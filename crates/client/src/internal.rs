@@ -1,5 +1,4 @@
-//! What ottla's other crates need from the client. It is not part of the API, and may change in any
-//! release.
+//! Client internals for ottla's other crates. They may change in any release.
 
 use std::sync::Arc;
 
@@ -58,7 +57,7 @@ pub fn observe_fetches(consumer: &Consumer, observer: impl Fn(&TopicPartition, i
     consumer.set_fetch_observer(Box::new(observer));
 }
 
-/// Returns whether one of these ACLs has a network as its host, and the cluster matches networks.
+/// Returns whether one of these ACLs has a CIDR host, and the cluster supports CIDR matching.
 pub async fn matches_networks(admin: &Admin, acls: &[AclBinding]) -> Result<bool, ClientError> {
     /// The level 4.4-IV1 of metadata.version.
     const FIRST_WITH_NETWORKS: i16 = 32;

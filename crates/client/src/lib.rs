@@ -24,8 +24,7 @@
 //! }
 //! ```
 //!
-//! `docs/rust/client.md` has an example for each client, a table of rdkafka's calls beside these, and
-//! says which paths are supported.
+//! `docs/rust/client.md` has examples, the equivalents of rdkafka's calls, and the supported paths.
 //!
 //! # Inside
 //! The command-line tools use this client, and so do brokers when they fetch from a leader or call
@@ -78,8 +77,7 @@ pub use error::{ApiError, ClientError, TransactionError};
 pub use guard::ChangeGuard;
 pub use producer::{Producer, ProducerRecord};
 
-// The signatures of this crate name types from these, and a program must not need a second crate
-// for them.
+// Re-exported so that programs need no second dependency for the types in this crate's API.
 pub use bytes::Bytes;
 pub use common::topic_partition::TopicPartition;
 pub use ottla_security as security;

@@ -17,7 +17,7 @@ pub type LostBrokers = BTreeMap<String, String>;
 #[derive(Default)]
 pub(super) struct Losses {
     now: watch::Sender<LostBrokers>,
-    /// Notified when a connection that this side wanted to keep has ended.
+    /// Notified when a connection ends unexpectedly.
     pub(super) broken: Notify,
     pub(super) reachability: Arc<Reachability>,
 }
@@ -31,8 +31,7 @@ impl Losses {
         self.now.borrow().contains_key(server)
     }
 
-    /// Records that a broker cannot be reached. The first reason stays for as long as the broker is
-    /// lost.
+    /// Marks a broker as unreachable. The first reason is kept until it is reachable again.
     pub(super) fn lost(&self, server: &str, failures: &ConnectFailures) {
         self.now.send_if_modified(|lost| {
             let is_new = !lost.contains_key(server);
@@ -54,8 +53,7 @@ pub(super) fn reason(failures: &ConnectFailures) -> String {
     let mut reasons: Vec<String> = Vec::new();
     for failure in &failures.failures {
         let reason = match &failure.error {
-            // The error's own text suspects a wrong configuration, which is impossible for a client
-            // that was connected before.
+            // The default message blames the configuration, but this client has connected before.
             ConnectError::Disconnected(Disconnect::ClosedAtOnce) => "closes every connection at once".to_owned(),
             error => error.to_string(),
         };

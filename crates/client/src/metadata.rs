@@ -1,5 +1,4 @@
-//! What a client knows about a cluster: brokers, topics and leaders. This is an immutable snapshot,
-//! which [`super::cluster::Cluster`] replaces.
+//! An immutable snapshot of brokers, topics and leaders, cached by [`super::cluster::Cluster`].
 //!
 //! Invariant: for the same topic id a partition's leader epoch never decreases, and neither does the
 //! number of partitions, so that a broker with old metadata cannot replace newer information.
@@ -64,7 +63,7 @@ impl TopicMetadata {
     }
 }
 
-/// All that the client knows at one moment.
+/// A snapshot of the client's cluster metadata.
 #[derive(Clone, Debug, Default)]
 pub struct Metadata {
     pub cluster_id: Option<String>,
@@ -101,9 +100,8 @@ impl Metadata {
         Some((leader, partition.leader_epoch.unwrap_or(-1)))
     }
 
-    /// Returns this snapshot, updated with a broker's response in this version of Metadata. Topics
-    /// that the response calls unknown are removed; if `all` is set, so are topics that it does not
-    /// contain.
+    /// Returns this snapshot updated with a Metadata response. Topics reported as unknown are
+    /// removed; with `all`, so are topics missing from the response.
     pub(super) fn updated(&self, response: &MetadataResponse, version: i16, all: bool) -> Metadata {
         let mut next = Metadata {
             cluster_id: response.cluster_id.clone().or_else(|| self.cluster_id.clone()),
@@ -120,8 +118,7 @@ impl Metadata {
         for topic in &response.topics {
             let Some(name) = topic.name.clone() else { continue };
             if ErrorCode::from_code(topic.error_code).is_error() {
-                // An error without partitions says nothing new about the topic, unless it says that
-                // the topic does not exist.
+                // An error without partitions keeps the cached topic, unless it no longer exists.
                 if matches!(
                     ErrorCode::from_code(topic.error_code),
                     ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::InvalidTopicException
@@ -137,17 +134,15 @@ impl Metadata {
         next
     }
 
-    /// Returns this snapshot with one partition's leader replaced, if the new leader epoch is
-    /// higher.
+    /// Returns this snapshot with a partition's leader replaced, if the new epoch is higher.
     pub(super) fn with_leader(&self, topic_partition: &TopicPartition, leader: i32, leader_epoch: i32) -> Option<Metadata> {
         self.partition(topic_partition).filter(|old| old.leader_epoch < Some(leader_epoch))?;
         self.with_partition(topic_partition, leader, Some(leader_epoch))
     }
 
-    /// Returns this snapshot with the leader that a response about the topic `topic_id` has named, if
-    /// that is news. The epochs of a deleted topic say nothing about its successor, and a wrong one
-    /// would hold off all later metadata. So another id changes nothing, and an answer without an id
-    /// changes the leader but not the epoch.
+    /// Applies a leader hint from a response about `topic_id`, if it is new. An epoch of a deleted
+    /// topic would block all later metadata of the recreated one, so a hint with another id is
+    /// ignored, and one without an id changes the leader but not the epoch.
     pub(super) fn with_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> Option<Metadata> {
         if !topic_id.is_zero() {
             return self.with_leader(partition, leader, leader_epoch).filter(|_| self.names.get(&topic_id) == Some(&partition.topic));
@@ -168,8 +163,7 @@ impl Metadata {
         Some(next)
     }
 
-    /// Returns this snapshot as if one topic had been fetched at `fetched`, or `None` if the topic
-    /// is not in it.
+    /// Returns this snapshot with a topic's fetch time replaced; `None` if the topic is unknown.
     pub(super) fn with_topic_fetched(&self, name: &str, fetched: Instant) -> Option<Metadata> {
         let topic = TopicMetadata { fetched, ..TopicMetadata::clone(self.topic(name)?) };
         let mut next = self.clone();
@@ -202,7 +196,7 @@ impl Metadata {
 /// Source: `MetadataResponse.hasReliableLeaderEpochs`, KAFKA-9212.
 const RELIABLE_EPOCHS_VERSION: i16 = 9;
 
-/// Returns a number of the wire format, or `None` for a negative one, which means "unknown".
+/// Maps the protocol's negative "unknown" value to `None`.
 fn known(number: i32) -> Option<i32> {
     (number >= 0).then_some(number)
 }
@@ -239,7 +233,7 @@ fn topic_metadata(
             *partition = old.clone();
         }
     }
-    // Without an id the topic may be a smaller one of the same name.
+    // Without an id, the topic may have been recreated with fewer partitions.
     if let Some(old) = old.filter(|old| !old.id.is_zero()) {
         let last = partitions.last().map_or(-1, |last| last.partition);
         partitions.extend(old.partitions.iter().filter(|it| it.partition > last).cloned());

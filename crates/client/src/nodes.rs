@@ -1,5 +1,4 @@
-//! Connections from one node of a cluster to the others: brokers use them to copy records from
-//! leaders and to ask the controller, controllers to elect their leader.
+//! Inter-node connections, for replication, controller requests and quorum elections.
 //!
 //! The caller says where to connect, because the addresses come from the metadata log and not from
 //! Metadata responses. [`super::pool`] is the counterpart for programs.
@@ -19,7 +18,7 @@ use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, Con
 use super::pool::{self, connect_any};
 use super::troubles::Troubles;
 
-/// How often the log says at most that other nodes do not let this one in.
+/// The minimum interval between warnings about failed inter-node authentication.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The credentials of a node, which change with its configs, or the reason why it has none.
@@ -109,7 +108,7 @@ impl NodeConnections {
         }
     }
 
-    /// Logs a failure that only an operator can mend. The callers just try again.
+    /// Logs a rate-limited warning for a failure that needs an operator. Callers only retry.
     fn warned(&self, failures: ConnectFailures) -> ConnectFailures {
         let mut warned_at = self.warned_at.lock();
         if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
@@ -132,7 +131,7 @@ impl NodeConnections {
     }
 }
 
-/// Returns whether the other node runs, and TLS or the login has failed.
+/// Returns whether the node is up, but TLS or SASL failed.
 fn is_about_security(failure: &ConnectFailure) -> bool {
     matches!(failure.error, ConnectError::Disconnected(Disconnect::Authentication(_) | Disconnect::AnswersTls | Disconnect::Io(_)))
 }

@@ -1,19 +1,17 @@
-//! The connections of one client: at most one to each broker for each use. A connection is made
-//! when it is first needed, and made again after it has ended.
+//! A client's connection pool: at most one per broker and use, opened and reopened on demand.
 //!
 //! The pool closes a connection that was not used for `connections.max.idle.ms`. A broker that does
 //! not respond in time gets more time at each attempt, from `socket.connection.setup.timeout.ms` to
 //! its maximum.
 //!
-//! A timeout on one connection closes the general one to that broker too, and casts doubt on the
-//! others until they have carried a response again. Kafka's client needs no such rule, because it
-//! fetches and asks for metadata on the same connection.
+//! A timeout on one connection closes the general one to that broker too, and marks the others as
+//! suspect until they receive a response. Kafka's client needs no such rule, because it fetches and
+//! asks for metadata on the same connection.
 //!
 //! A connection is closed when its broker announces another address, because the old one may lead to
 //! a process that was replaced and still answers.
 //!
-//! Invariant: there is one attempt at a time for each broker and use; other callers wait for its
-//! result.
+//! Invariant: concurrent callers share one connection attempt per broker and use.
 //!
 //! Source: `ClusterConnectionStates`; RFC 8305 (staggered attempts over several addresses).
 
@@ -35,8 +33,7 @@ use super::metadata::Broker;
 use super::retry::Backoff;
 use crate::boxed::Boxed;
 
-/// What a connection is for. Requests that brokers hold back on purpose have connections of their
-/// own, so that they delay no other requests.
+/// What a connection is for. Long-polling requests get their own, so that they block no others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Use {
     General,
@@ -45,19 +42,19 @@ pub enum Use {
     Fetch,
 }
 
-/// How long the attempt with one address runs before the attempt with the next address starts too.
+/// The delay before the next address is tried concurrently (Happy Eyeballs).
 const STAGGER: Duration = Duration::from_millis(250);
 
 /// The attempts to connect since the last one that succeeded.
 #[derive(Default)]
 struct Attempts {
     failures: u32,
-    /// How often in a row the broker did not respond in time.
+    /// The number of consecutive connection timeouts.
     timeouts: u32,
     not_before: Option<Instant>,
 }
 
-/// The place of one connection.
+/// The pool's entry for one broker and use.
 #[derive(Default)]
 struct Slot {
     /// The last connection, which may have ended.
@@ -102,7 +99,6 @@ impl Slots {
     }
 }
 
-/// What the pool knows about the connections to one broker.
 #[derive(Default)]
 struct Contact {
     open: Vec<(Use, Connection)>,
@@ -114,7 +110,7 @@ impl Contact {
         self.timed_out_at.is_some_and(|at| !connection.has_answered_since(at))
     }
 
-    /// Closes the connection for a use if it is in doubt. Returns it if it stays open.
+    /// Closes the connection for `use_` if it is suspect, and otherwise returns it.
     fn close_if_in_doubt(&self, use_: Use) -> Option<&Connection> {
         let (_, connection) = self.open.iter().find(|(it, _)| *it == use_)?;
         if self.is_in_doubt(connection) {
@@ -125,14 +121,14 @@ impl Contact {
     }
 }
 
-/// How well a broker suits a request that any broker can answer. The least is the best.
+/// A broker's rank for a request that any broker can serve. Lower is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Standing {
-    /// It answers on some connection, and this many requests would come before a new one.
+    /// The broker is responsive, and this many requests are ahead of a new one.
     InUse(usize),
     Throttling,
     Unused,
-    /// It has left something unanswered, and nothing shows that it works again.
+    /// The broker has timed out, and has not responded since.
     Silent,
 }
 
@@ -142,7 +138,7 @@ pub(super) struct Pool {
     reconnects: Backoff,
     /// The time limits for setting up a connection, which grow after each timeout.
     setup_timeouts: Backoff,
-    /// `None` keeps connections for any time without use.
+    /// `None` disables the idle timeout.
     max_idle: Option<Duration>,
     slots: Arc<Slots>,
     losses: Arc<Losses>,
@@ -244,8 +240,7 @@ impl Pool {
         }
     }
 
-    /// Uses an open connection for `broker`, which announces `host:port`, unless the pool already
-    /// has one.
+    /// Adds an open connection to `broker` at `host:port`, unless the pool already has one.
     pub(super) async fn adopt(&self, broker: i32, host: &str, port: u16, connection: Connection) {
         let attempts = self.attempts(broker, Use::General);
         let mut attempts = attempts.lock().await;
@@ -276,8 +271,8 @@ impl Pool {
         drop(slots);
     }
 
-    /// Returns how well a broker suits a request on its general connection. Closes that connection
-    /// if it is in doubt, because a new one shows quickly whether the broker answers.
+    /// Ranks a broker. Closes its general connection if that is suspect, because reconnecting shows
+    /// quickly whether the broker responds.
     pub(super) fn standing(&self, broker: i32) -> Standing {
         let contact = self.slots.contact(broker);
         if let Some(general) = contact.close_if_in_doubt(Use::General) {
@@ -290,7 +285,7 @@ impl Pool {
         }
     }
 
-    /// Closes those connections to a coordinator that are in doubt, so that the requests on them go
+    /// Closes those connections to a coordinator that are suspect, so that the requests on them go
     /// to its successor. Fetches stay, because they are for the broker as a leader.
     pub(super) fn give_up_coordinator(&self, broker: i32) {
         let contact = self.slots.contact(broker);
@@ -298,7 +293,6 @@ impl Pool {
         contact.close_if_in_doubt(Use::Coordinator);
     }
 
-    /// Closes all connections.
     pub(super) fn close(&self) {
         let slots = std::mem::take(&mut *self.slots.lock());
         for connection in slots.into_values().filter_map(|slot| slot.connection) {
@@ -359,7 +353,7 @@ pub(super) fn connect_any<'a>(
     connect_any_except(servers, &[], options, credentials)
 }
 
-/// As [`connect_any`], without the addresses in `skipped`. The error is empty if no other is left.
+/// As [`connect_any`], without the addresses in `skipped`. The error is empty if none is left.
 #[inline(never)]
 pub(super) fn connect_any_except<'a>(
     servers: &'a [(String, u16)],
@@ -387,8 +381,8 @@ pub(super) fn connect_any_except<'a>(
                         Some(Ok((index, _, _, Ok(connection)))) => return Ok((connection, index)),
                         Some(Ok((index, rank, address, Err(error)))) => {
                             if ConnectError::authentication(&error).is_some() {
-                                // The server has answered, so its other addresses do not matter. Each
-                                // of them would count another failed login.
+                                // Skip this server's other addresses: each would add a failed
+                                // login.
                                 waiting.retain(|(other, _, _)| *other != index);
                                 failures.retain(|(other, _, _)| *other != index);
                             }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::internal::sync::Mutex;
 
-/// The most addresses that are remembered, because brokers may get a new one at each restart.
+/// The maximum number of remembered addresses; a broker may get a new one at each restart.
 const MAX_ADDRESSES: usize = 1000;
 
 /// Advertised addresses that the client cannot reach although the cluster is up.
@@ -86,7 +86,7 @@ impl Reachability {
         let (advertised, reason) = state.failed.first_key_value()?;
         let Brokers { unmapped, mapped, total } = &state.brokers;
         let has_worked = unmapped.contains(&bootstrap) || !unmapped.is_disjoint(&state.reached);
-        // The broker that answers is up, so its own address is among the failures if all have failed.
+        // The bootstrap broker is up, so if all addresses failed, its advertised one is wrong.
         let have_all_failed = state.failed.len() == unmapped.len() && state.reached.is_empty();
         let lacks_mapping = *mapped > 0;
         (!has_worked && (have_all_failed || lacks_mapping)).then(|| UnreachableListeners {

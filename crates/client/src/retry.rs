@@ -1,5 +1,4 @@
-//! Decides what to do after an error, and how long to wait first. No other part of the client
-//! classifies errors.
+//! The client's only classification of errors for retries, and its backoff.
 //!
 //! Sources: the `RetriableException` family of `org.apache.kafka.common.errors`;
 //! `ExponentialBackoff`; KIP-580.
@@ -15,7 +14,7 @@ use super::config::ClientConfig;
 use super::conn::RequestError;
 use super::error::ClientError;
 
-/// What a longer time limit, such as `Duration::MAX`, is cut to, so that it can be added to an instant.
+/// The cap on timeouts such as `Duration::MAX`, so that adding one to an instant cannot overflow.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
 /// What has to happen before another attempt can succeed.
@@ -23,7 +22,7 @@ pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(30 * 365 * 24 * 60
 pub enum Recovery {
     /// Nothing helps: the same request would fail again.
     Fatal,
-    /// Time has to pass.
+    /// Retry after a backoff.
     Retry,
     /// The cached metadata is wrong: the client fetches it again and then retries.
     RefreshMetadata,
@@ -55,11 +54,9 @@ pub fn recovery(code: ErrorCode) -> Recovery {
         | ErrorCode::OffsetNotAvailable
         | ErrorCode::RebootstrapRequired
         | ErrorCode::NotController
-        // Kafka's table calls this code fatal. Here the client itself uses it for a broker that is
-        // not, or not yet, in the metadata.
+        // Fatal in Kafka, but this client uses it for a broker missing from the metadata.
         | ErrorCode::BrokerNotAvailable => Recovery::RefreshMetadata,
-        // Kafka's table calls this code retriable, but what the request asked for is already the
-        // case.
+        // Retriable in Kafka, but the requested leader is already elected.
         ErrorCode::ElectionNotNeeded => Recovery::Fatal,
         ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => Recovery::FindCoordinator,
         code if code.is_retriable() => Recovery::Retry,
@@ -87,8 +84,7 @@ impl ClientError {
     }
 }
 
-/// Exponentially growing pauses. Up to a fifth is added or taken away at random, so that clients
-/// that failed together do not return together.
+/// Exponential backoff with 20 % jitter, so that clients do not retry in lockstep.
 #[derive(Debug)]
 pub struct Backoff {
     pauses: ottla_wire::internal::Backoff,
@@ -110,7 +106,7 @@ impl Backoff {
         Backoff::new(config.millis("reconnect.backoff.ms"), config.millis("reconnect.backoff.max.ms"))
     }
 
-    /// Returns the pause after this many failures, without the random part.
+    /// Returns the backoff after this many failures, without jitter.
     pub fn base(&self, failures: u32) -> Duration {
         self.pauses.exact(failures)
     }
@@ -121,7 +117,7 @@ impl Backoff {
     }
 }
 
-/// The attempts of one call: their deadline, their number and the pauses between them.
+/// The retry state of one call: its deadline, retry limit and backoff.
 #[derive(Debug)]
 pub struct Attempts<'a> {
     call: &'static str,
@@ -137,13 +133,12 @@ impl<'a> Attempts<'a> {
         Attempts { call, timeout, deadline: Instant::now() + timeout.min(LONGEST_WAIT), retries: u32::MAX, backoff, failures: 0 }
     }
 
-    /// Returns the same attempts with at most `retries` retries, and with `deadline` if it is
-    /// earlier than their own.
+    /// Caps the retries at `retries`, and the deadline at `deadline`.
     pub(super) fn limited(self, retries: u32, deadline: Option<Instant>) -> Attempts<'a> {
         Attempts { retries, deadline: deadline.map_or(self.deadline, |earlier| earlier.min(self.deadline)), ..self }
     }
 
-    /// Waits before the next attempt. Returns an error if there is to be none.
+    /// Backs off before the next attempt. Fails if no retry is allowed.
     pub async fn pause(&mut self, error: ClientError) -> Result<(), ClientError> {
         if !error.recovery().is_retriable() || self.failures >= self.retries {
             return Err(error);

@@ -1,5 +1,5 @@
-//! Tells the log which other nodes this node cannot work with, and why: once for each cause, and
-//! again when the trouble is over. The callers only try again, so without it nobody would know.
+//! Logs failures to communicate with other nodes, which callers retry silently: once per cause, and
+//! again on recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,9 +7,9 @@ use std::time::Duration;
 use ottla_wire::internal::sync::Mutex;
 use tokio::time::Instant;
 
-/// A shorter trouble is not told. The nodes of a cluster never start at the same instant.
+/// Shorter outages are not logged, because the nodes of a cluster never start simultaneously.
 const GRACE: Duration = Duration::from_secs(3);
-/// The number of causes that are told for one node, because a cause may contain what that node sent.
+/// The maximum number of causes logged per node, because a cause may contain data from that node.
 const MAX_CAUSES: usize = 16;
 
 #[derive(Debug)]
@@ -36,13 +36,12 @@ impl Troubles {
         }
     }
 
-    /// Notes a successful attempt.
     pub fn succeeded(&self, (host, port): (&str, u16)) {
         let mut all = self.0.lock();
         let ended = if all.is_empty() { None } else { all.remove(&format!("{host}:{port}")) };
         drop(all);
         if ended.is_some_and(|trouble| !trouble.told.is_empty()) {
-            tracing::info!("the node at {host}:{port} answers now");
+            tracing::info!("the node at {host}:{port} is reachable again");
         }
     }
 }

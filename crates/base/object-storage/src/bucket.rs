@@ -1,4 +1,4 @@
-//! The objects below a prefix of any store, with the checks that all stores share.
+//! A key prefix in any object store, with the validation common to all stores.
 
 use std::fmt;
 use std::ops::Range;
@@ -11,15 +11,15 @@ use crate::error::{Error, ErrorKind, LATE_CONFLICT, Result, invalid};
 use crate::store::{Condition, Object, Store, Version};
 use crate::upload::Upload;
 
-/// The beginning of the keys of probes. Lists leave them out.
+/// The key prefix of the objects that probe for conditional writes. Listings omit them.
 const PROBE: &str = ".ottla-probe-";
-/// Some stores refuse every condition, even one that holds. A single refusal may be an accident.
+/// Probe attempts. Some stores reject all conditional writes, but one rejection may be transient.
 const PROBES: usize = 3;
 /// Longer than the time limits of a probe's requests.
 const PROBE_LIFE_MS: i64 = 3_600_000;
 
-/// Clones share their connections. A key consists of parts between slashes, none of which is empty,
-/// `.` or `..`. Requests are already repeated a few times when a method fails.
+/// A handle to the objects under a prefix. Clones share connections, and requests are retried. Keys
+/// are slash-separated segments, none of which is empty, `.` or `..`.
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<dyn Store>,
@@ -37,18 +37,18 @@ impl Bucket {
         Bucket { prefix: format!("{}{prefix}", self.prefix).into(), ..self.clone() }
     }
 
-    /// Returns what a message calls an object.
+    /// Returns an object's URL, for messages.
     pub fn url_of(&self, key: &str) -> String {
         format!("{}/{}{key}", self.store.url(), self.prefix)
     }
 
-    /// Makes a directory a store, and does nothing in a cloud. Until then a missing or empty
-    /// directory counts as not mounted, so call this only if the store is known to be new.
+    /// Initializes a directory store; a no-op in the cloud. Until then a missing or empty directory
+    /// is treated as unmounted, so call this only for a store that is known to be new.
     pub async fn create(&self) -> Result<(), Error> {
         self.store.create().await.map_err(self.failed("create", ""))
     }
 
-    /// Finds a wrong address or login with one small request, which changes nothing.
+    /// Verifies the endpoint and credentials with one small read-only request.
     pub async fn check(&self) -> Result<(), Error> {
         self.store.check(&self.whole_prefix("")?).await.map_err(self.failed("list", ""))
     }
@@ -86,7 +86,7 @@ impl Bucket {
         Ok(Object { key: key.to_owned(), ..object })
     }
 
-    /// Makes or replaces an object, durably and as a whole.
+    /// Creates or replaces an object, durably and atomically.
     pub async fn put(&self, key: &str, data: Bytes) -> Result<(), Error> {
         self.store.put(&self.whole(key)?, data, None).await.map(drop).map_err(self.failed("write", key))
     }
@@ -96,8 +96,8 @@ impl Bucket {
         self.store.put(&self.whole(key)?, data, Some(condition)).await.map_err(self.failed("write", key))
     }
 
-    /// Writes unless the condition fails, and without it if the store refuses all conditions. So only
-    /// the next read tells who has won.
+    /// Writes conditionally, or unconditionally if the store rejects all conditions. So the caller
+    /// must read the object back to learn who won a race.
     pub async fn try_put(&self, key: &str, data: Bytes, condition: Condition) -> Result<(), Error> {
         let Some(error) = self.put_if(key, data.clone(), condition).await.err().filter(|it| it.kind != ErrorKind::Conflict) else {
             return Ok(());
@@ -121,7 +121,7 @@ impl Bucket {
         Ok(objects)
     }
 
-    /// Returns the keys that have a slash after this text, cut before that slash, sorted and distinct.
+    /// Returns the sorted, distinct common prefixes up to the first slash after `prefix`.
     pub async fn folders(&self, prefix: &str) -> Result<Vec<String>, Error> {
         let found = self.store.folders(&self.whole_prefix(prefix)?).await.map_err(self.failed("list", prefix))?;
         let mut folders: Vec<String> = found.iter().filter_map(|folder| self.listed(folder, prefix)).collect();
@@ -130,7 +130,7 @@ impl Bucket {
         Ok(folders)
     }
 
-    /// It succeeds for an object that does not exist.
+    /// Deletes an object. Succeeds if it does not exist.
     pub async fn delete(&self, key: &str) -> Result<(), Error> {
         match self.store.delete(&self.whole(key)?).await {
             Err(error) if !error.is_not_found() => Err(error.about("delete", &self.url_of(key))),

@@ -1,8 +1,8 @@
-//! Uses the memory of parts and blocks again.
+//! A buffer pool for upload parts and blocks.
 //!
-//! The allocator is bad at this. It returns a large piece to the system after milliseconds, and the
-//! page faults for the next one cost more than all checksums. And if another thread frees a piece, the
-//! thread that took it may keep a hundred of them.
+//! The allocator returns a large buffer to the OS within milliseconds, and faulting in the next one
+//! costs more than all checksums. And if another thread frees the buffers, the allocating thread
+//! may retain a hundred of them.
 
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
@@ -11,15 +11,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ottla_wire::internal::sync::Mutex;
 
-/// Capacities are multiples of this, so that buffers of nearly the same size can replace each other.
+/// Capacities are rounded to multiples of this, so that similar sizes share buffers.
 const STEP_BYTES: usize = 64 << 10;
-/// It holds the parts of an upload, and a few blocks.
+/// The pool's size limit: enough for one upload's parts and a few blocks.
 const MAX_SPARE_BYTES: usize = 40 << 20;
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 static SPARE: Mutex<Spare> = Mutex::new(Spare::new());
 
-/// A vector whose memory goes to the next one of its size.
+/// A vector that returns to the pool on drop.
 #[derive(Default)]
 pub struct Buffer(Vec<u8>);
 

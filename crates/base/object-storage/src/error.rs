@@ -1,11 +1,11 @@
-//! Why a store has not done what it was asked.
+//! Object store errors.
 
 use ottla_wire::common::inert;
 
-/// The most characters of a server's text that a message repeats.
+/// The maximum number of characters quoted from a server's error text.
 const MAX_EXCERPT: usize = 400;
 
-/// The reason of a write whose condition has failed after an attempt without an answer.
+/// The error for a conditional write that conflicts after an attempt without a response.
 pub(crate) const LATE_CONFLICT: &str = "the object has changed, perhaps by an attempt of this write whose answer was lost";
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
@@ -20,13 +20,13 @@ pub enum ErrorKind {
     Corrupt,
     /// There are no credentials, or the store refuses them.
     Denied,
-    /// Nothing is known. A write may have happened.
+    /// The outcome is unknown: a write may have happened.
     Unavailable,
     /// A setting or a key is wrong.
     Invalid,
 }
 
-/// How a server has refused a request.
+/// The status and error code of a server's error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     pub status: u16,
@@ -34,7 +34,7 @@ pub struct Answer {
     pub code: String,
 }
 
-/// It shows as one line with the object, the cause and the next step.
+/// A store error, displayed as one line with the object, the cause and a suggested fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{subject}{cause}")]
 pub struct Error {
@@ -88,7 +88,7 @@ pub(crate) fn not_found() -> Error {
 }
 
 pub(crate) fn conflict() -> Error {
-    Error::new(ErrorKind::Conflict, "another writer was first")
+    Error::new(ErrorKind::Conflict, "another writer changed the object first")
 }
 
 pub(crate) fn too_large(max_bytes: u64) -> Error {

@@ -1,4 +1,4 @@
-//! Objects in S3, GCS, Azure or a directory.
+//! An object storage client for S3, GCS, Azure Blob Storage and local directories.
 //!
 //! | Job | Modules |
 //! |---|---|
@@ -38,7 +38,7 @@ fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
 
-/// Returns a part of a name that no other writer chooses.
+/// Returns a unique suffix for a name.
 fn unique() -> String {
     format!("{:016x}", ottla_wire::common::random::Random::from_entropy().next_u64())
 }

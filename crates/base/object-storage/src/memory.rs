@@ -1,4 +1,4 @@
-//! A store in memory that fails, lies and is slow when a test says so.
+//! An in-memory store with fault injection, for tests.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,7 +35,7 @@ pub enum Fault {
     Delay(Duration),
     /// Half of the bytes are returned or stored, or half of the keys are listed.
     CutShort,
-    /// This bit, modulo the size, differs in what is returned or stored.
+    /// Flips this bit (modulo the size) in the returned or stored data.
     FlipBit(u64),
     /// A write or a deletion succeeds without effect.
     Ignore,
@@ -53,7 +53,7 @@ struct State {
     name: String,
     /// The content of each object, and when it was written.
     objects: BTreeMap<String, (Bytes, i64)>,
-    /// It has its own lock, so that it can look at the objects.
+    /// The fault injector. It has its own lock, so that it can read the objects.
     decide: Option<Arc<Mutex<Box<Decide>>>>,
     clock: Option<Box<dyn Fn() -> i64 + Send>>,
     requests: [u64; 5],
@@ -90,7 +90,7 @@ impl Memory {
         Bucket::over(self.clone())
     }
 
-    /// `decide` gets each request with its whole key.
+    /// Sets the fault injector, which gets each request's operation and full key.
     pub fn set_faults(&self, decide: impl FnMut(Operation, &str) -> Option<Fault> + Send + 'static) {
         let decide: Box<Decide> = Box::new(decide);
         self.0.lock().decide = Some(Arc::new(Mutex::new(decide)));

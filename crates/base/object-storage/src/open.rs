@@ -1,5 +1,4 @@
-//! Finds the store that a URL names, or the settings of Aiven's plug-in. A URL is a short form of
-//! those settings. Nothing here sends a request.
+//! Opens a store from Aiven plug-in settings or their short form, a URL. Sends no requests.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -56,7 +55,7 @@ const PROVIDERS: &[Provider] = &[
 ];
 
 impl Bucket {
-    /// The path of the URL is a folder, below which all keys are.
+    /// Opens a store by URL. Its path becomes the key prefix.
     pub fn from_url(url: &str) -> Result<Bucket, Error> {
         of_url(url, &mut Settings::default())
     }
@@ -78,7 +77,7 @@ impl Bucket {
         Bucket::over(Directory::new(root.into()))
     }
 
-    /// For a caller with settings of its own.
+    /// Opens an S3 bucket with explicit options.
     pub fn s3(options: S3Options) -> Result<Bucket, Error> {
         options.open().map(Bucket::over)
     }

@@ -1,4 +1,4 @@
-//! Reads the settings after `storage.`, and keeps those that nobody has read for a warning.
+//! Reads the `storage.*` settings, and tracks unused ones for a warning.
 //!
 //! Errors name a setting and never repeat its value, which may be a secret in the wrong place.
 
@@ -9,14 +9,14 @@ use url::Url;
 
 use crate::error::{Error, Result, invalid};
 
-/// How a user asks for a role, for messages.
+/// The hint in error messages on how to enable role credentials.
 pub(crate) const ASK_FOR_ROLE: &str =
     "for the role of this instance or pod, add ?credentials=role to the URL, or set rsm.config.storage.credentials=role";
 
 #[derive(Default)]
 pub(crate) struct Settings {
     unread: BTreeMap<String, String>,
-    /// What messages call the settings that come from a URL or a variable.
+    /// The display names of settings that came from a URL or an environment variable.
     names: BTreeMap<String, String>,
     warnings: Vec<String>,
 }
@@ -40,7 +40,7 @@ impl Settings {
         Ok(())
     }
 
-    /// As [`Settings::set`], for a value that counts only without the setting.
+    /// As [`Settings::set`], but only if the setting is absent.
     pub(crate) fn fall_back(&mut self, key: &str, name: &str, value: Option<String>) -> Result<()> {
         value.filter(|_| !self.has(key)).map_or(Ok(()), |value| self.set(key, name, &value))
     }
@@ -59,7 +59,7 @@ impl Settings {
 
     pub(crate) fn at_most_one(&self, keys: &[&str]) -> Result<()> {
         match keys.iter().filter(|key| self.has(key)).collect::<Vec<_>>()[..] {
-            [first, second, ..] => Err(self.wrong(first, &format!("it cannot go with {}; remove one of them", self.name(second)))),
+            [first, second, ..] => Err(self.wrong(first, &format!("it conflicts with {}; remove one of them", self.name(second)))),
             _ => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! What each kind of store implements. Its keys are whole, and already checked.
+//! The backend trait for stores. Keys are already validated and include the prefix.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub struct Object {
     pub modified_ms: i64,
 }
 
-/// One state of an object. Two states with the same content may count as the same.
+/// An object's version, for conditional writes. Versions with equal content may compare equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version(pub(crate) Tag);
 
@@ -34,7 +34,7 @@ pub enum Condition {
 }
 
 impl Condition {
-    /// For the stores whose versions are contents.
+    /// Evaluates the condition, for stores that use an object's content as its version.
     pub(crate) fn holds(&self, current: Option<&Bytes>) -> bool {
         match self {
             Condition::Absent => current.is_none(),
@@ -81,6 +81,6 @@ pub(crate) trait Writer: Send + Sync {
 
     async fn finish(&mut self) -> Result<()>;
 
-    /// Does what a drop would only begin.
+    /// Removes the partial upload and waits for that, whereas a drop only starts it.
     async fn abort(&mut self) {}
 }

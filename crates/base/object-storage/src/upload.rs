@@ -1,4 +1,4 @@
-//! Writes an object piece by piece, in the memory of a few parts.
+//! Streaming uploads, which buffer only a few parts.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Holds a thread that aborts for a moment, so that another can see whose work it was doing.
+//! Pauses an aborting thread, so that another thread can identify the job that it was running.
 //!
 //! A stack overflow and a failed allocation both end in SIGABRT on the thread at fault. Without
 //! unsafe code, a handler can do little but write to a pipe. So it writes to one that wakes a thread,
@@ -12,7 +12,7 @@ use rustix::io::ioctl_fionbio;
 use signal_hook::consts::{SIGABRT, SIGTERM};
 use signal_hook::low_level::pipe;
 
-/// Calls `look` at an abort, which goes on when that has returned. It must return in any case.
+/// Calls `look` on SIGABRT, and delays the abort until it returns. `look` must not hang.
 pub(crate) fn hold(look: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let ((mut notices, notify), (mut drain, mut full)) = (io::pipe()?, io::pipe()?);
     let of_handler = full.try_clone()?;
@@ -29,7 +29,7 @@ pub(crate) fn hold(look: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let held = pipe::register(SIGABRT, notify).and_then(|_| pipe::register(SIGABRT, of_handler));
     // A SIGABRT that another process sends must still end this one.
     signal_hook::flag::register_conditional_default(SIGABRT, Arc::new(AtomicBool::new(true)))?;
-    // Registering has made sure that the write does not wait.
+    // Registering made the pipe non-blocking, but the handler must block on it.
     held.and_then(|_| Ok(ioctl_fionbio(&full, false)?))
 }
 

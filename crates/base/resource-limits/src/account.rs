@@ -1,4 +1,4 @@
-//! What this process knows about one job. All tasks of a connector share one account.
+//! Resource accounting for one job. All tasks of a connector share one account.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,9 +13,9 @@ static ALL: Mutex<BTreeMap<PathBuf, Weak<Account>>> = Mutex::new(BTreeMap::new()
 
 pub(crate) struct Account {
     pub(crate) marks: Marks,
-    /// The pages that it has touched for the first time since the process began to grow.
+    /// The job's page faults since the current memory surge began.
     pub(crate) faults: AtomicU64,
-    /// How many quick turns it must still take before it no longer counts as slow.
+    /// The number of fast runs still needed before the job stops counting as slow.
     pub(crate) slow_turns: AtomicU32,
     mark: Mutex<Option<Mark>>,
 }
@@ -39,7 +39,7 @@ impl Account {
         self.mark.lock().is_some()
     }
 
-    /// Makes the end of the process count against the job, if that comes before `acquit`.
+    /// Writes a crash marker, so that a crash before `acquit` is attributed to this job.
     pub(crate) fn blame(&self, reason: &str) {
         let mut mark = self.mark.lock();
         if mark.is_none() {

@@ -1,4 +1,4 @@
-//! Runs work that may take long without keeping a thread of the runtime from its other tasks.
+//! Runs blocking work without starving the runtime's other tasks.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -11,7 +11,7 @@ pub fn aside<T>(work: impl FnOnce() -> T) -> T {
     if has_other_threads { tokio::task::block_in_place(work) } else { work() }
 }
 
-/// Runs all that a future does between its waits [`aside`]. It keeps no thread while it waits.
+/// Runs each poll of a future through [`aside`]. It holds no thread while it is pending.
 pub async fn polled_aside<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     poll_fn(|context| aside(|| future.as_mut().poll(context))).await

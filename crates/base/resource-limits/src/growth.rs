@@ -1,12 +1,12 @@
-//! Follows the memory of the process, and tells how much of a quick growth one job has caused.
+//! Detects surges in the process's memory, and attributes them to jobs.
 //!
-//! A page becomes resident by a page fault of the thread that touches it. So what the process has
-//! grown by, less all faults outside a job, is memory that this job has taken and not given back.
-//! A job that only takes and frees much memory has many faults too, but explains no growth.
+//! A page becomes resident through a fault in the thread that touches it. So the process's growth,
+//! minus all faults outside a job, is memory that this job still holds. A job that allocates and
+//! frees a lot has many faults too, but accounts for no growth.
 
 use std::time::{Duration, Instant};
 
-/// A growth is over when it has not gone on for so long.
+/// A surge ends after this long without further growth.
 const CALM: Duration = Duration::from_secs(10);
 
 /// The process at one moment. Memory is in pages.
@@ -18,12 +18,11 @@ pub(crate) struct Sample {
 }
 
 pub(crate) struct Growth {
-    /// The pages by which the process must grow within [`CALM`] to begin a growth. A quarter of
-    /// that keeps one going.
+    /// The growth in pages within [`CALM`] that starts a surge. A quarter of it sustains one.
     step: u64,
-    /// Where the growth has begun.
+    /// The sample at the start of the current surge.
     start: Option<Sample>,
-    /// What the next step is measured from.
+    /// The baseline for the next `step`.
     last: Sample,
 }
 
@@ -44,12 +43,12 @@ impl Growth {
         }
     }
 
-    /// Returns the pages of the whole growth.
+    /// Returns the number of pages gained during the current surge.
     pub(crate) fn pages(&self, now: Sample) -> u64 {
         self.start.map_or(0, |start| now.pages.saturating_sub(start.pages))
     }
 
-    /// Returns the pages that a job with so many faults holds at least.
+    /// Returns a lower bound on the pages held by a job with `own_faults` page faults.
     pub(crate) fn pages_of(&self, own_faults: u64, now: Sample) -> u64 {
         let all_faults = self.start.map_or(0, |start| now.faults.saturating_sub(start.faults));
         self.pages(now).saturating_sub(all_faults.saturating_sub(own_faults)).min(own_faults)

@@ -11,7 +11,7 @@ use crate::marks::{Marks, Root, SetAside};
 use crate::turns::Turn;
 use crate::watcher;
 
-/// A job that keeps a thread for so long counts as slow, until it has taken so many quicker turns.
+/// A run this long marks a job as slow, until it has had [`QUICK_TURNS`] faster runs.
 const SLOW_TURN: Duration = Duration::from_millis(200);
 const QUICK_TURNS: u32 = 1000;
 
@@ -22,19 +22,19 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// Marks go below `state_dir`, or else into a temporary folder. `service` tells the jobs from
-    /// those of other services on this machine, and must be the same after a restart.
+    /// Crash markers go under `state_dir`, or else a temporary directory. `service` must be unique
+    /// on this machine and stable across restarts.
     pub fn new(state_dir: Option<&Path>, service: String) -> Jobs {
         Jobs { root: Root::new(state_dir), service }
     }
 
-    /// What one `version` of a job has done does not count against another.
+    /// Returns a job's handle. Crashes of one `version` do not count against another.
     pub fn job(&self, name: &str, version: &impl Hash) -> Job {
         watcher::start();
         Job(Account::of(Marks::new(&self.root, &(&self.service, name), version)))
     }
 
-    /// Forgets the ends that a job has caused.
+    /// Clears a job's crash history.
     pub fn pardon(&self, name: &str) {
         self.root.clear(&(&self.service, name));
     }
@@ -44,12 +44,12 @@ impl Jobs {
 pub struct Job(Arc<Account>);
 
 impl Job {
-    /// Returns why the job must not run, if it has ended earlier processes.
+    /// Returns why the job is quarantined, if it has crashed earlier processes.
     pub fn set_aside(&self) -> Option<SetAside> {
         self.0.marks.verdict()
     }
 
-    /// Does a piece of the job's work. An abort in it and the memory that it takes are the job's.
+    /// Runs `work`, attributing its memory use and any abort to this job.
     pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
         let (began, _turn) = (Instant::now(), Turn::begin(&self.0));
         let result = work();
@@ -61,12 +61,12 @@ impl Job {
         result
     }
 
-    /// Returns whether a piece of its work has lately taken long, so the next should run aside.
+    /// Returns whether a recent run was slow, so that the next should be treated as blocking.
     pub fn is_slow(&self) -> bool {
         self.0.slow_turns.load(Ordering::Relaxed) > 0
     }
 
-    /// Tells that the job was stopped. What it has taken so far will not count if the process ends.
+    /// Records that the job was stopped, so that its memory use is not blamed for a later crash.
     pub fn stopped(&self) {
         self.0.faults.store(0, Ordering::Relaxed);
         self.0.acquit();

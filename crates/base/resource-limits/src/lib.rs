@@ -1,16 +1,15 @@
-//! Keeps one job, which is a connector or a persistent query, from ending its service again and
-//! again, and from holding up the others.
+//! Keeps one job (a connector or persistent query) from crash-looping or starving its service.
 //!
-//! | File | Job |
+//! | File | Purpose |
 //! |---|---|
-//! | `limits` | how many files and how much memory the process may have |
-//! | `aside` | long work that leaves the threads of a runtime to others |
-//! | `job`, `account`, `turns` | a job, what is known of it, and the thread on which it runs |
-//! | `watcher`, `growth`, `aborts` | finding the job that is about to end the process |
-//! | `marks` | the files that tell the next process |
+//! | `limits` | the process's file and memory limits |
+//! | `blocking` | blocking work on an async runtime |
+//! | `job`, `account`, `turns` | a job, its resource use, and the thread that runs it |
+//! | `watcher`, `growth`, `aborts` | identifying the job that is about to crash the process |
+//! | `marks` | crash marker files for the next process |
 //!
-//! Invariant: only evidence about one job counts against it. That a process has ended without a
-//! clean stop is not evidence. Without Linux's `/proc` there is none, and no job is set aside.
+//! Invariant: a job is quarantined only on evidence against that job, never for an unclean shutdown
+//! alone. The evidence needs Linux's `/proc`.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

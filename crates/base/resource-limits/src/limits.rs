@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
 
-/// What a service keeps open for itself: its log, its runtimes, its ports and its own clients.
+/// File descriptors reserved for the service's log, runtimes, ports and own clients.
 const OWN_FILES: usize = 32;
 
 fn limit_of(resource: Resource) -> Option<usize> {

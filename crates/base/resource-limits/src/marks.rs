@@ -1,8 +1,8 @@
-//! The files that tell the next process which job has ended this one.
+//! Crash marker files, which tell the next process which job crashed this one.
 //!
-//! A job has a folder, with a file for each end. The file is written and locked shortly before the
-//! end, and deleted if the process lives on. So one that nobody has locked stands for an end. It is
-//! not synced, because no job causes a power cut.
+//! Each job has a directory with one file per crash. The file is written and locked when a crash is
+//! imminent, and deleted if the process survives, so an unlocked file means a crash. It is not
+//! synced, because jobs do not cause power failures.
 
 use std::fmt;
 use std::fs::{self, DirBuilder, File};
@@ -14,11 +14,11 @@ use std::time::{Duration, SystemTime};
 
 use ottla_wire::internal::SharedSort;
 
-/// Two ends that lie further apart do not keep a service from its work.
+/// Two crashes within this time quarantine a job. Rarer ones leave the service usable.
 const WITHIN: Duration = Duration::from_secs(24 * 3600);
 const MAX_REASON_BYTES: u64 = 200;
 
-/// Why a job does not run. `Display` gives a clause whose subject is the job.
+/// Why a job is quarantined. `Display` gives a clause whose subject is the job.
 pub struct SetAside {
     reasons: [String; 2],
     /// Deleting it lets the job run at the next start.
@@ -40,11 +40,11 @@ fn digest(value: &impl Hash) -> String {
     format!("{:016x}", hasher.finish())
 }
 
-/// The folder with those of all jobs.
+/// The parent of all jobs' marker directories.
 #[derive(Clone)]
 pub(crate) struct Root {
     path: PathBuf,
-    /// Whether it lies where every user may make one.
+    /// Whether its parent is world-writable.
     is_public: bool,
 }
 
@@ -54,7 +54,7 @@ impl Root {
         Root { path: state_dir.map_or_else(temporary, |folder| folder.join("ottla-marks")), is_public: state_dir.is_none() }
     }
 
-    /// Another user must not be able to set jobs aside, or to choose what is deleted.
+    /// Another user must not be able to quarantine jobs, or to choose what is deleted.
     fn is_trusted(&self) -> bool {
         !self.is_public || fs::symlink_metadata(&self.path).is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw())
     }
@@ -66,14 +66,14 @@ impl Root {
     }
 }
 
-/// The marks of one version of a job.
+/// The crash markers of one version of a job.
 pub(crate) struct Marks {
     root: Root,
     folder: PathBuf,
     version: String,
 }
 
-/// A mark of this process. Dropping it takes it back.
+/// A crash marker of this process, deleted on drop.
 pub(crate) struct Mark {
     path: PathBuf,
     _locked: File,
@@ -91,7 +91,7 @@ impl Marks {
         Marks { root: root.clone(), folder: root.path.join(digest(job)), version: digest(version) }
     }
 
-    /// Returns how the paths of its files begin.
+    /// Returns the path prefix of the marker files.
     pub(crate) fn stem(&self) -> PathBuf {
         self.folder.join(&self.version)
     }
@@ -110,7 +110,7 @@ impl Marks {
         Ok(Mark { path, _locked: file })
     }
 
-    /// Returns the last two ends, if they lie close together.
+    /// Returns a quarantine if the last two crashes were at most [`WITHIN`] apart.
     pub(crate) fn verdict(&self) -> Option<SetAside> {
         let end = |path: PathBuf| {
             let file = File::open(&path).ok().filter(|file| file.try_lock_shared().is_ok())?;
@@ -130,7 +130,7 @@ impl Marks {
 mod tests {
     use super::*;
 
-    /// Leaves a mark as a process does that has ended so long ago.
+    /// Leaves the marker of a process that crashed `age` ago.
     fn end(marks: &Marks, reason: &str, age: Duration) {
         let mark = marks.write(reason).expect("written");
         mark._locked.set_modified(SystemTime::now() - age).expect("dated");

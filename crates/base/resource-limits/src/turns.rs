@@ -1,4 +1,4 @@
-//! Which job each thread works for at this moment, and the new pages that it touches meanwhile.
+//! Tracks which job each thread is running, and the page faults that it causes.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +9,7 @@ use ottla_wire::internal::sync::Mutex;
 use crate::account::Account;
 
 static THREADS: Mutex<Vec<Weak<Thread>>> = Mutex::new(Vec::new());
-/// Counting pages costs each turn two reads of a file, so it is on only while the process grows.
+/// Counting faults costs two file reads per run, so it is on only during a memory surge.
 static IS_COUNTING: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
@@ -32,7 +32,7 @@ struct Thread {
 #[derive(Default)]
 struct Work {
     account: Option<Arc<Account>>,
-    /// The thread's page faults at the last look during this turn.
+    /// The thread's page fault count at the last sample in this run.
     faults: Option<u64>,
 }
 
@@ -58,7 +58,7 @@ impl Thread {
         std::fs::read(self.folder.as_ref()?.join(file)).ok()
     }
 
-    /// Adds the faults since the last look to the account of the job at work.
+    /// Charges the page faults since the last sample to the running job.
     fn count(&self, work: &mut Work) {
         let before = work.faults.take();
         if let Some(account) = work.account.as_ref().filter(|_| IS_COUNTING.load(Ordering::Relaxed)) {
@@ -75,7 +75,7 @@ impl Thread {
     }
 }
 
-/// While it lives, this thread works for one job.
+/// A guard that attributes this thread's work to one job.
 pub(crate) struct Turn(());
 
 impl Turn {
@@ -96,7 +96,7 @@ pub(crate) fn set_counting(is_on: bool) {
     count_running();
 }
 
-/// Counts for the turns that have not ended yet. That of the job to blame may never end.
+/// Samples the runs in progress, because the offending job's run may never finish.
 pub(crate) fn count_running() {
     Thread::all().iter().for_each(|thread| thread.count(&mut thread.work()));
 }

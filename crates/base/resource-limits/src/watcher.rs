@@ -1,4 +1,4 @@
-//! The thread that marks a job while the end of the process would be its fault.
+//! The watchdog thread, which keeps a crash marker for any job likely to crash the process.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -16,8 +16,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_IN_GROWTH: Duration = Duration::from_millis(10);
 /// How long an abort waits for the watcher, which may need memory or a lock that it cannot get.
 const ABORT_WAIT: Duration = Duration::from_secs(2);
-/// A job is marked when it has taken a third of the memory, but within these bounds. The buffers of
-/// an ordinary job stay below the first.
+/// The bounds on the blame threshold, a third of the memory limit. Ordinary jobs stay below both.
 const LEAST_BYTES: usize = 128 << 20;
 const MOST_BYTES: usize = 512 << 20;
 

@@ -1,7 +1,7 @@
-//! The lines that say who has changed something through a service, and whom a service has refused.
+//! A service's audit log of changes and denied requests.
 //!
-//! Invariant: every change gets its line. Strangers can cause any number of refusals, so those have a
-//! rate, and the next line says how many were left out.
+//! Invariant: every change is logged. Denials are rate-limited, because anyone can cause them, and
+//! the next line reports how many were suppressed.
 
 use std::fmt::Display;
 use std::time::{Duration, Instant};
@@ -11,10 +11,10 @@ use tracing::{info, warn};
 
 const REFUSALS_AT_ONCE: u32 = 1000;
 const TIME_FOR_A_REFUSAL: Duration = Duration::from_millis(100);
-/// The most characters of a client's own text in a line.
+/// The maximum number of client-supplied characters in a log line.
 const MAX_QUOTED: usize = 300;
 
-/// When the lines so far would have been written at the steady rate, and how many were left out.
+/// The denial rate limiter: its virtual clock, and the number of suppressed lines.
 static REFUSALS: Mutex<(Option<Instant>, u64)> = Mutex::new((None, 0));
 
 pub(crate) fn cut(text: &str) -> String {
@@ -36,6 +36,6 @@ pub(crate) fn refused(service: &str, who: &dyn Display, what: &str, why: &str) {
         *paid_at = Some(paid + TIME_FOR_A_REFUSAL);
         std::mem::take(left_out)
     };
-    let more = if left_out > 0 { format!(" ({left_out} refusals before this one have no line)") } else { String::new() };
+    let more = if left_out > 0 { format!(" ({left_out} earlier denials were not logged)") } else { String::new() };
     warn!("{service}: refused {who}: {}: {}{more}", cut(what), cut(why));
 }

@@ -1,29 +1,27 @@
-//! Keeps the pages in a user's browser away from a port.
+//! Protects a port from cross-site requests and DNS rebinding.
 //!
-//! Every page can send requests to localhost, and a connector, for one, can read and write files. A
-//! browser names the page in `Origin` when a request may change something. A page can also point
-//! its own host name at localhost, and then read without that header; `Host` has the name in that
-//! case.
+//! Any web page can send requests to localhost, where a connector can read and write files.
+//! Browsers send `Origin` with modifying requests. A page that points its own host name at
+//! localhost can read without that header, but `Host` then reveals the name.
 //!
-//! Differs: Java answers both.
+//! Differs: the Java services accept both kinds of request.
 
 use std::net::IpAddr;
 
 use hyper::HeaderMap;
 use hyper::header::{HOST, ORIGIN};
 
-/// The domains in which nobody can register a name. Kubernetes has `svc`.
+/// Domains that cannot be registered publicly. Kubernetes uses `svc`.
 const PRIVATE_DOMAINS: [&str; 4] = ["internal", "local", "localdomain", "svc"];
 
-/// What a server knows of its own names.
+/// The host names under which a server accepts requests.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
-    /// Besides localhost and the IP addresses.
+    /// The allowed names besides localhost and IP addresses.
     pub own: Vec<String>,
-    /// The key with which an operator adds one.
+    /// The config key that adds a name, for error messages.
     pub key: &'static str,
-    /// Whether clients may also use the names of containers and of this machine, as the clients of a
-    /// registry do. No site on the internet has such a name.
+    /// Whether to allow container names and this machine's name too, which no public site has.
     pub include_private: bool,
     /// Set if the server has pages of its own.
     pub pages: Option<Pages>,
@@ -31,9 +29,9 @@ pub struct Names {
 
 #[derive(Clone, Debug)]
 pub struct Pages {
-    /// Where browsers reach them through a proxy.
+    /// The origins under which a proxy serves the pages.
     pub origins: Vec<String>,
-    /// Whether they need TLS and a user's password, neither of which another site has for its name.
+    /// Whether the pages require TLS and a password, which rules out DNS rebinding.
     pub are_guarded: bool,
 }
 
@@ -58,7 +56,7 @@ impl Browsers {
         Browsers { origins, names, checks_host }
     }
 
-    /// The error says why the request is taken for that of another site's page, and what allows it.
+    /// Rejects a cross-site request, with the reason and the setting that would allow it.
     pub(crate) fn check(&self, headers: &HeaderMap, is_encrypted: bool) -> Result<(), String> {
         let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let (address, has_pages) = (text(HOST), self.names.pages.is_some());
@@ -86,8 +84,7 @@ impl Browsers {
     }
 }
 
-/// Returns the names that a hosts file has for a loopback address. A site under such a name cannot
-/// be loaded from anywhere else.
+/// Returns a hosts file's names for loopback addresses, which no remote site can use.
 fn names_in(hosts: &str) -> Vec<String> {
     let lines = hosts.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace());
     let local = lines.filter_map(|mut words| words.next()?.parse::<IpAddr>().ok()?.is_loopback().then_some(words));

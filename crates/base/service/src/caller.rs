@@ -1,4 +1,4 @@
-//! Who has sent a request, and what they may do. The server puts a [`Caller`] into each request.
+//! The identity and permissions of a request's sender. Each request carries a [`Caller`].
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -18,7 +18,7 @@ use crate::audit;
 use crate::cluster_users::ClusterUser;
 use crate::shares::Holder;
 
-/// How often a request that goes on asks whether its user still has the rights for it.
+/// How often a long-running request rechecks its user's permissions.
 const RECHECK: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
@@ -26,7 +26,7 @@ pub(crate) enum Rights {
     /// The service has no login, or its operator has named the user in a password file.
     #[default]
     All,
-    /// As `All`, but for the topics in which other services keep their state.
+    /// As `All`, except for the internal topics of other services.
     AllBut(Arc<[String]>),
     /// What the cluster's ACLs allow.
     OfCluster(ClusterUser),
@@ -49,7 +49,7 @@ struct Asked {
     has_refusal: AtomicBool,
 }
 
-/// The caller lacks a right. The message names it.
+/// An authorization failure. The message names the missing permission.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Denied(pub String);
@@ -67,7 +67,7 @@ impl Caller {
         Caller { request: Arc::new(request), rights: Rights::All }
     }
 
-    /// A request that has not come through a port is the service's own.
+    /// Returns the request's caller; for an internal request, the service itself.
     pub fn of<Body>(request: &Request<Body>) -> Caller {
         request.extensions().get().cloned().unwrap_or_default()
     }
@@ -84,12 +84,12 @@ impl Caller {
         self.request.address
     }
 
-    /// Returns the request's `Authorization`, with which the service calls others for this caller.
+    /// Returns the `Authorization` header, to forward to other services for this caller.
     pub fn login(&self) -> Option<&HeaderValue> {
         self.request.login.as_ref()
     }
 
-    /// Returns the user and the password of a basic login.
+    /// Returns the user and password from HTTP Basic authentication.
     pub(crate) fn credentials(&self) -> Option<(Vec<u8>, Vec<u8>)> {
         let (scheme, encoded) = self.login()?.to_str().ok()?.split_once(' ')?;
         let both = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
@@ -97,7 +97,7 @@ impl Caller {
         Some((both[..colon].to_vec(), both[colon + 1..].to_vec()))
     }
 
-    /// Returns the login as `USER:PASSWORD`. Without one, that is nobody's.
+    /// Returns the credentials as `USER:PASSWORD`, or `ANONYMOUS:-` if there are none.
     pub fn user_info(&self) -> String {
         let (user, password) = self.credentials().unwrap_or_else(|| (b"ANONYMOUS".to_vec(), b"-".to_vec()));
         format!("{}:{}", String::from_utf8_lossy(&user), String::from_utf8_lossy(&password))
@@ -116,12 +116,12 @@ impl Caller {
         self.request.user.get().map_or_else(|| Holder::at(self.request.address), |user| Holder::User(Arc::clone(user)))
     }
 
-    /// Returns whether there is nothing to check.
+    /// Returns whether the caller has unrestricted access.
     pub fn may_do_all(&self) -> bool {
         matches!(self.rights, Rights::All)
     }
 
-    /// Returns whether the cluster's ACLs decide.
+    /// Returns whether the cluster's ACLs determine the caller's permissions.
     pub fn is_of_cluster(&self) -> bool {
         matches!(self.rights, Rights::OfCluster(_))
     }
@@ -138,7 +138,7 @@ impl Caller {
         }
     }
 
-    /// As [`Caller::may`], and writes the line about a refusal.
+    /// As [`Caller::may`], and logs a denial to the audit log.
     pub fn require(&self, operation: AclOperation, resource: Resource<'_>) -> Result<(), Denied> {
         if self.may(operation, resource) {
             return Ok(());
@@ -151,13 +151,13 @@ impl Caller {
         }))
     }
 
-    /// Writes the line about a refusal.
+    /// Logs a denial to the audit log, and returns it as an error.
     pub fn deny(&self, why: String) -> Denied {
         self.refused(&why);
         Denied(why)
     }
 
-    /// Returns when the user has lost the login, or the operation on one of the topics.
+    /// Waits until the user's password, or `operation` on one of the topics, is revoked.
     pub async fn loses(&self, operation: AclOperation, topics: &[String]) -> Denied {
         let Rights::OfCluster(user) = &self.rights else { return std::future::pending().await };
         loop {
@@ -165,7 +165,7 @@ impl Caller {
             let now = match user.renewed().await {
                 Ok(Some(user)) => self.clone().with_rights(Rights::OfCluster(user)),
                 Ok(None) => return self.deny("The brokers no longer accept your password".to_owned()),
-                // No record passes while the brokers are away.
+                // Safe to skip: no records flow while the brokers are unreachable.
                 Err(_) => continue,
             };
             if let Err(denied) = topics.iter().try_for_each(|topic| now.require(operation, Resource::topic(topic))) {
@@ -174,14 +174,14 @@ impl Caller {
         }
     }
 
-    /// Writes the line about a change.
+    /// Logs a change to the audit log.
     pub fn changed(&self, what: &str) {
         if !self.is_the_service() {
             audit::changed(self.request.service, self, what);
         }
     }
 
-    /// Writes the line about a refusal. A request gets one.
+    /// Logs a denial to the audit log, at most once per request.
     pub fn refused(&self, why: &str) {
         if !self.request.has_refusal.swap(true, Ordering::Relaxed) {
             audit::refused(self.request.service, self, &self.request.line, why);

@@ -1,8 +1,7 @@
-//! The users of a cluster as users of a service: the brokers check a password, and their ACLs say what
-//! the user may do.
+//! Authenticates a service's users against the brokers, and authorizes them by the cluster's ACLs.
 //!
-//! The service decides on a copy of the ACLs. A broker would decide for the service's address, and so
-//! would give a user the rights that an ACL keeps for that host.
+//! The service evaluates a copy of the ACLs. A broker would see the service's address, and so would
+//! grant the user any permissions that are restricted to that host.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -25,19 +24,19 @@ use tokio::time::Instant;
 
 const CLIENT_ID: &str = "ottla-logins";
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
-/// How long the brokers' word on a password holds.
+/// How long a successful password check is cached.
 pub const LOGIN_HOLDS: Duration = Duration::from_secs(5);
 const ACLS_HOLD: Duration = Duration::from_millis(250);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Properties = BTreeMap<String, String>;
 
-/// Returns a client's properties with a user's login in the place of its own.
+/// Returns a client's properties with its credentials replaced by a user's.
 pub fn with_login(own: &Properties, user: &str, password: &Secret, mechanism: &str) -> Properties {
     let quoted = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r");
     let module = if mechanism == "PLAIN" { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
     let (user, password) = (quoted(user), quoted(password.expose()));
-    // An octal escape keeps a config provider from taking typed text for a reference to a file.
+    // The octal escape keeps config providers from resolving user input as a file reference.
     let jaas =
         format!("org.apache.kafka.common.security.{module} required username=\"{user}\" password=\"{password}\";").replace('$', "\\044");
     let mut properties = own.clone();
@@ -56,7 +55,7 @@ fn has_tls(properties: &Properties) -> bool {
 /// Returns the mechanisms with which to try a password, the one that `own` names first.
 pub fn mechanisms(own: &Properties) -> Vec<&'static str> {
     let named = own.get("sasl.mechanism").map(|name| name.trim());
-    // PLAIN sends the password as it is, so it is tried without TLS only if the properties name it.
+    // PLAIN exposes the password, so without TLS it is tried only if configured.
     let mut mechanisms = Vec::from(MECHANISMS);
     mechanisms.retain(|it| *it != "PLAIN" || named == Some("PLAIN") || has_tls(own));
     mechanisms.shared_sort_by_key(|it| Some(*it) != named);
@@ -73,7 +72,7 @@ struct Accepted {
 pub struct ClusterUsers {
     /// The properties of a client that may describe the ACLs.
     client: Properties,
-    /// The brokers' rules without any ACL.
+    /// An authorizer with the brokers' settings but no ACLs.
     rules: Authorizer,
     admin: OnceCell<Admin>,
     /// The ACLs, and when the brokers were asked for them.
@@ -140,7 +139,7 @@ impl ClusterUsers {
                 }
                 Err(error) if matches!(error.authentication(), Some(AuthenticationError::Login(_) | AuthenticationError::Mechanism(_))) => {
                 }
-                // The client cannot even say this name or password.
+                // The name or password is not valid in a client configuration.
                 Err(ClientError::Config(_)) => {}
                 Err(error) => return Err(error),
             }

@@ -1,7 +1,6 @@
-//! The paths for operators, which every port has: `/metrics` for Prometheus, and three probes for
-//! programs that start and watch servers. They are `/health` (the process works), `/serving` (it serves
-//! clients) and `/ready` (the next server may be stopped). A probe answers with one line and with
-//! status 200 or 503.
+//! The monitoring endpoints on every port: `/metrics`, and the probes `/health` (the process
+//! works), `/serving` (it serves clients) and `/ready` (a rolling restart may proceed). A probe
+//! returns one line with status 200 or 503.
 //!
 //! Invariant: the probes need neither TLS nor a login, because a kubelet has no client certificate
 //! and no secrets. So a port with TLS also takes plain HTTP, and refuses all other paths there.
@@ -19,7 +18,7 @@ use crate::exposition::Format;
 
 pub(crate) const METRICS: &str = "/metrics";
 
-/// A future of any type.
+/// A boxed future.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The server that the endpoint reports on.
@@ -30,12 +29,10 @@ pub trait Observed: Send + Sync {
     /// Returns the reason why the process should be restarted, if there is one.
     fn unhealthy(&self) -> Option<&'static str>;
 
-    /// Returns the reason why clients should use another server for now, if there is one. The
-    /// endpoint asks only a healthy server.
+    /// Returns why clients should use another server for now. Called only if this one is healthy.
     fn not_serving(&self) -> Option<&'static str>;
 
-    /// Returns the reason why no other server should be stopped yet, if there is one. The endpoint
-    /// asks only a server that serves.
+    /// Returns why no other server should be stopped yet. Called only if this one is serving.
     fn unready(&self) -> Option<String>;
 
     /// Writes a failure of the endpoint to the log. The endpoint continues.
@@ -50,7 +47,7 @@ pub enum Failure {
     Connection(SocketAddr, hyper::Error),
     /// The connection was still open at its time limit, so the endpoint closed it.
     TooLong(SocketAddr),
-    /// The connection was idle when another needed its room, so the server closed it.
+    /// The connection was idle, and was evicted for a new one.
     Silent(SocketAddr),
 }
 
@@ -79,8 +76,7 @@ pub(crate) async fn answer(observed: &dyn Observed, request: &Request<Incoming>)
     }
 }
 
-/// Returns the format that a client's Accept headers ask for. This is OpenMetrics if they name it
-/// and do not prefer another format, and otherwise the text format.
+/// Returns OpenMetrics if `Accept` lists it and prefers no other format, else the text format.
 fn accepted<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
     let (mut open_metrics, mut others): (f32, f32) = (0.0, 0.0);
     for range in accept.flat_map(|header| header.split(',')) {
@@ -122,7 +118,7 @@ mod tests {
         {
             assert_eq!(of(text), Format::Text, "{text}");
         }
-        // Prometheus sends the second one.
+        // The `Accept` header that Prometheus sends.
         let prometheus = "application/openmetrics-text;version=1.0.0;q=0.6,application/openmetrics-text;version=0.0.1;q=0.5,\
             text/plain;version=0.0.4;q=0.3,*/*;q=0.2";
         for open in ["application/openmetrics-text", prometheus] {

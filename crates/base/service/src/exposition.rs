@@ -30,8 +30,7 @@ impl Format {
     }
 }
 
-/// The names and values that distinguish the samples of one metric, in the form that both formats
-/// use. The metrics of a partition share one value, because there may be thousands of partitions.
+/// A pre-rendered label set. A partition's metrics share one, as there may be thousands of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Labels(String);
 
@@ -140,7 +139,6 @@ impl Exposition {
         }
     }
 
-    /// Returns the complete text.
     pub fn into_text(mut self) -> String {
         if self.format == Format::OpenMetrics {
             self.text.push_str("# EOF\n");

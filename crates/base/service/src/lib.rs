@@ -1,12 +1,12 @@
-//! What ottla's servers share: HTTP and its guards, metrics, the log and shutdown.
+//! Shared server infrastructure: HTTP, authentication, limits, metrics, logging and shutdown.
 //!
 //! | Job | Modules |
 //! |---|---|
-//! | Serve HTTP | [`http_server`] finds a request's rules in a table of [`routes`]. Bodies can be [`streamed`] or go over a [`websocket`] |
-//! | Guard it | [`browsers`], [`logins`] with their [`throttle`], [`cluster_users`], the rights of a [`caller`], its [`shares`] of the limits, and `audit` |
-//! | Set it up | [`rest_config`], and in a container [`variables`] |
-//! | Show how it is | [`endpoint`], [`metrics_port`], [`exposition`], [`loggers`] |
-//! | Run and stop | [`signals`], [`open_files`]. A [`companion`] is a service that runs beside a broker |
+//! | HTTP | [`http_server`], [`routes`], [`streamed`] bodies, [`websocket`] |
+//! | Security | cross-site checks ([`browsers`]), [`logins`] and their [`throttle`], [`cluster_users`], [`caller`] permissions, per-client limits ([`shares`]), `audit` |
+//! | Configuration | [`rest_config`], environment [`variables`] |
+//! | Monitoring | [`endpoint`], [`metrics_port`], [`exposition`], [`loggers`] |
+//! | Process | [`signals`], [`open_files`], co-located services ([`companion`]) |
 //!
 //! Invariant: it knows a broker only as a client does, so it never uses `ottla-log` or `ottla-node`.
 //! Invariant: only `audit` writes to the log. All else reports to its caller, so that each line has

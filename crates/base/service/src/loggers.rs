@@ -35,7 +35,7 @@ pub const ROOT: &str = "root";
 /// The levels of Kafka's loggers, in the order in which its texts name them.
 pub const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
-/// The largest number of loggers that are remembered. There are as many as modules.
+/// The maximum number of tracked logger names. Each module has one.
 const MAX_SEEN: usize = 4096;
 
 #[derive(Debug)]
@@ -43,7 +43,6 @@ struct State {
     root: String,
     /// The loggers that have a level of their own.
     levels: BTreeMap<String, String>,
-    /// The loggers that have been used.
     seen: BTreeSet<String>,
 }
 
@@ -57,7 +56,6 @@ pub struct Loggers {
 
 static LOGGERS: OnceLock<Loggers> = OnceLock::new();
 
-/// Returns the loggers of this process.
 pub fn loggers() -> &'static Loggers {
     LOGGERS.get_or_init(|| Loggers::new("INFO"))
 }
@@ -74,8 +72,7 @@ fn level_name(level: LevelFilter) -> &'static str {
     }
 }
 
-/// Returns which events are written at a level. No event is more severe than an error here, so
-/// FATAL means the same as ERROR.
+/// Maps a Kafka log level to a filter. FATAL is the same as ERROR.
 fn level_filter(name: &str) -> LevelFilter {
     match name {
         "OFF" => LevelFilter::OFF,
@@ -104,8 +101,7 @@ impl Loggers {
         name == ROOT || state.levels.contains_key(name) || state.seen.iter().any(below)
     }
 
-    /// Returns all loggers with their effective levels, sorted by name. The list has those of
-    /// `also` even if they have not been used.
+    /// Returns all used loggers and those in `also`, with their effective levels, sorted by name.
     pub fn list(&self, also: &[&str]) -> Vec<(String, String)> {
         let state = self.state();
         let mut names: BTreeSet<&str> = also.iter().copied().chain(state.seen.iter().map(String::as_str)).collect_set();
@@ -182,7 +178,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Notes each place in the code that writes to the log, once.
+/// A `tracing` layer that registers the logger name of each callsite.
 struct Seeing;
 
 impl<S: Subscriber> Layer<S> for Seeing {

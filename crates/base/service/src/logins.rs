@@ -25,7 +25,7 @@ struct User {
 #[derive(Clone, Debug, Default)]
 pub struct Users {
     listed: BTreeMap<String, User>,
-    /// They have no roles.
+    /// The cluster's users, who have no roles.
     cluster: Option<Arc<ClusterUsers>>,
 }
 
@@ -59,7 +59,7 @@ impl Users {
         self.listed.insert(name.to_owned(), User { secret: password, is_hashed: false, roles: Vec::new() });
     }
 
-    /// Also admits the users of a cluster, with the rights that its ACLs give them.
+    /// Also accepts the cluster's users, with the permissions from its ACLs.
     pub fn add_cluster(&mut self, cluster: ClusterUsers) {
         self.cluster = Some(Arc::new(cluster));
     }
@@ -89,7 +89,7 @@ fn reveal(mut hidden: &str) -> Option<String> {
     String::from_utf8(bytes).ok().filter(|password| !password.is_empty())
 }
 
-/// Who may send requests.
+/// A server's authentication settings.
 #[derive(Debug)]
 pub struct Logins {
     pub realm: String,
@@ -102,7 +102,7 @@ pub struct Logins {
     pub kept_topics: Arc<[String]>,
 }
 
-/// Why a caller is not admitted.
+/// Why authentication failed.
 #[derive(Debug)]
 pub(crate) enum Unwelcome {
     /// The reason is only for the log.
@@ -127,7 +127,7 @@ impl Logins {
         self.open_paths.iter().any(|open| open == path || open.strip_suffix("/*").is_some_and(is_below))
     }
 
-    /// Gives the caller the name that it claims, and returns its rights.
+    /// Records the claimed user name, authenticates the caller and returns its permissions.
     pub(crate) async fn check(&self, throttle: &Throttle, caller: &Caller) -> Result<Rights, Unwelcome> {
         const WRONG: Unwelcome = Unwelcome::Unknown("wrong user or password");
         let (name, password) = caller.credentials().ok_or(Unwelcome::Unknown("no login"))?;

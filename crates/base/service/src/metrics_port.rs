@@ -1,4 +1,4 @@
-//! A port that has only the operators' paths of [`crate::endpoint`], as a node has it.
+//! A node's metrics port, which serves only [`crate::endpoint`].
 //!
 //! Invariant: clients of this port never slow the server's real clients down. So there are only a
 //! few connections at once, each with one short request.
@@ -29,7 +29,7 @@ const LIMITS: Limits = Limits {
     all_bodies_bytes: 1 << 16,
 };
 
-/// What `/metrics` asks of its clients.
+/// The TLS and authentication settings for `/metrics`.
 #[derive(Clone, Debug, Default)]
 pub struct Guard {
     pub tls: Option<Arc<ServerTls>>,
@@ -56,7 +56,7 @@ pub fn serve(observed: Arc<dyn Observed>, guard: Guard, sockets: Vec<TcpListener
 }
 
 impl Api for Port {
-    /// All other paths only say which there are.
+    /// All other paths only return the list of endpoints.
     fn rules(&self, _: &Method, path: &str) -> Option<Rules> {
         (path != crate::endpoint::METRICS && !crate::endpoint::is_probe(path)).then_some(READS.open())
     }

@@ -12,8 +12,8 @@ pub fn raise_limit() {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: most, maximum });
 }
 
-/// macOS calls the hard limit unlimited, but has a cap. It refuses a soft limit above that cap or
-/// accepts it without effect, and the broker must know at which number its descriptors end.
+/// Returns the effective open file limit on macOS, whose "unlimited" hard limit has a hidden cap. A
+/// higher soft limit fails or is ignored, and the broker needs the real number.
 fn most_on_macos(maximum: Option<u64>, cap: Option<u64>) -> u64 {
     /// What setrlimit(2) of macOS advises, and the JVM takes.
     const OPEN_MAX: u64 = 10_240;

@@ -1,5 +1,4 @@
-//! The table in which a REST API lists its routes. It finds the handler of a request, and tells the
-//! server which guards apply to it.
+//! A REST API's route table, which maps a request to its handler and access rules.
 
 use bytes::Bytes;
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
@@ -9,15 +8,15 @@ use ottla_wire::protocol::acls::AclOperation;
 /// What a request does to the state of its service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It ends when its client goes away.
+    /// Read-only. It is cancelled when its client disconnects.
     Reads,
-    /// It runs to its end, and the server writes a line about it.
+    /// It runs to completion, and the server writes an audit log entry.
     Changes,
-    /// It runs to its end. Its handler knows whether it changes something, and writes that line.
+    /// It runs to completion, and its handler writes an audit log entry if it changes something.
     MayChange,
 }
 
-/// What the server must know of a route.
+/// A route's access and handling rules.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
     pub effect: Effect,
@@ -25,7 +24,7 @@ pub struct Rules {
     pub is_open: bool,
     /// Whether its handler takes the body as an [`crate::streamed::Upload`].
     pub is_upload: bool,
-    /// What a user of the cluster must be allowed on the resource `Cluster`.
+    /// The operation that a cluster user needs on the `Cluster` resource.
     pub needs: Option<AclOperation>,
 }
 

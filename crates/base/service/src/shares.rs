@@ -1,7 +1,7 @@
-//! Limits that the clients of a service share.
+//! Fair sharing of a service's limits among its clients.
 //!
-//! Invariant: no client can use one up. [`Shares`] keeps a part for the others, and [`Turns`] lets
-//! another client wait only for the work that has begun.
+//! Invariant: no client can exhaust a limit. [`Shares`] reserves a part for the others, and
+//! [`Turns`] keeps one client's backlog from delaying another.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Who holds a share: a user wherever the requests come from, or without a login an address.
+/// A client's identity for limits: its user, or its address if it is unauthenticated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Holder {
     User(Arc<str>),
@@ -19,7 +19,7 @@ pub enum Holder {
 }
 
 impl Holder {
-    /// One machine has a whole network of IPv6 addresses to choose from, so that counts as one.
+    /// Identifies a client by address. An IPv6 network counts as one, as a host may own all of it.
     pub fn at(address: IpAddr) -> Holder {
         Holder::Address(match address.to_canonical() {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -28,7 +28,7 @@ impl Holder {
     }
 }
 
-/// An amount, of which a client gets a part at once or not at all.
+/// A non-blocking quota with a total limit and a per-client limit.
 #[derive(Debug)]
 pub struct Shares {
     total: usize,
@@ -37,7 +37,7 @@ pub struct Shares {
     held: Mutex<(usize, HashMap<Holder, usize>)>,
 }
 
-/// It goes back when it is dropped.
+/// A reserved part of a quota, released on drop.
 #[derive(Debug)]
 pub struct Share {
     shares: Arc<Shares>,
@@ -72,7 +72,7 @@ impl Shares {
 }
 
 impl Share {
-    /// Returns whether there was room for so much more.
+    /// Tries to reserve `amount` more. Returns whether it succeeded.
     pub fn grow(&mut self, amount: usize) -> bool {
         let fits = self.shares.add(&self.holder, amount);
         self.amount += if fits { amount } else { 0 };
@@ -90,16 +90,16 @@ impl Drop for Share {
     }
 }
 
-/// A number of turns, for which clients wait.
+/// A semaphore with a total limit and a per-client limit.
 #[derive(Debug)]
 pub struct Turns<Key = Holder> {
     all: Arc<Semaphore>,
     for_one: usize,
-    /// A client waits here first, so only `for_one` of its requests stand before another client's.
+    /// Per-client semaphores, so that at most `for_one` requests queue ahead of another client's.
     own: Mutex<HashMap<Key, Weak<Semaphore>>>,
 }
 
-/// It ends when it is dropped.
+/// A permit, released on drop.
 #[derive(Debug)]
 pub struct Turn {
     _permits: [Option<OwnedSemaphorePermit>; 2],

@@ -1,5 +1,4 @@
-//! Waits for the request to stop: SIGTERM, Ctrl-C, the end of the terminal, or the end of standard
-//! input.
+//! Waits for a shutdown request: SIGTERM, SIGINT, SIGHUP, or EOF on standard input.
 
 use std::io::BufRead;
 
@@ -7,7 +6,6 @@ use ottla_wire::internal::process::may_listen_for_hang_up;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
-/// What ends the process.
 pub struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
@@ -18,7 +16,7 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    /// Begins to listen. Before this, the signals end the process at once.
+    /// Installs the signal handlers. Until then, the signals kill the process.
     pub fn new(until_stdin_ends: bool) -> std::io::Result<StopSignals> {
         StopSignals::listen(until_stdin_ends.then(|| stdin_end(None)))
     }
@@ -55,7 +53,7 @@ impl StopSignals {
     }
 }
 
-/// Returns what fails once standard input has ended. Without `take`, its content is ignored.
+/// Returns a channel that closes at EOF on standard input. `take`, if any, gets each line.
 fn stdin_end(take: Option<fn(&[u8])>) -> oneshot::Receiver<()> {
     let (ended, end) = oneshot::channel();
     // This is not a task, because a read that never returns would delay the end of the runtime.

@@ -1,4 +1,4 @@
-//! Bodies that go out or come in piece by piece.
+//! Streaming HTTP request and response bodies.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -12,10 +12,10 @@ use hyper::{Request, Response};
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::mpsc;
 
-/// How many pieces wait for a slow client before their sender must wait too.
+/// The number of chunks buffered for a slow client before backpressure applies.
 const WAITING_PIECES: usize = 4;
 
-/// Carries what cannot be cloned in the extensions of a request or a response.
+/// Wraps a non-`Clone` value, so that it can be stored in HTTP extensions.
 struct Parcel<T>(Arc<Mutex<Option<T>>>);
 
 impl<T> Clone for Parcel<T> {
@@ -34,7 +34,7 @@ impl<T> Parcel<T> {
     }
 }
 
-/// Lets the response go on after its body, with the pieces that are sent, until the sender is dropped.
+/// Streams further chunks after the response's body, until the returned sender is dropped.
 ///
 /// The sender's `closed` returns when the client has gone away.
 pub fn continue_body(response: &mut Response<Bytes>) -> mpsc::Sender<Bytes> {
@@ -51,8 +51,7 @@ pub(crate) struct Outgoing {
     _held: Option<Held>,
 }
 
-/// Tells a connection that a request on it is in progress. It is in the extensions of the request and
-/// of its response.
+/// A guard in the request and response extensions that marks the connection as busy.
 pub(crate) type Held = Arc<dyn Send + Sync>;
 
 impl Outgoing {
@@ -100,7 +99,7 @@ impl Upload {
         Request::from_parts(head, Bytes::new())
     }
 
-    /// Takes the body of a request for which the API's `reads_body_itself` is true.
+    /// Takes the body of a request whose route has `is_upload` set.
     pub fn of(request: &mut Request<Bytes>) -> Option<Upload> {
         request.extensions_mut().remove::<Parcel<Upload>>()?.open()
     }

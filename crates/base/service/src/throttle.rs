@@ -1,9 +1,9 @@
 //! Slows down the guessing of passwords.
 //!
-//! After a wrong password, the next one for that user from that address is checked only after a pause,
-//! however many connections bring them. So a stranger delays nobody at another address. A password that
-//! was right from there a moment ago needs no turn, nor does one that was wrong, because it is not a
-//! new guess. So programs with an old password do not hold up their neighbours.
+//! After a wrong password, the next attempt for that user and address is delayed, across all
+//! connections. So an attacker delays nobody at another address. A recently accepted or rejected
+//! password skips the queue, because it is not a new guess. So programs with an outdated password
+//! do not delay others at the same address.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -21,9 +21,9 @@ use crate::shares::{Holder, Turns};
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 const FORGET_AFTER: Duration = Duration::from_secs(60);
 const MAX_REMEMBERED: usize = 10_000;
-/// So many wrong passwords are remembered for a user at an address.
+/// The maximum number of wrong passwords remembered per user and address.
 const MAX_REFUSED: usize = 8;
-/// A check may take a login at a broker, which a flood of invented names must not keep busy.
+/// A check may log in to a broker, so a flood of invented user names must be limited.
 const CHECKS_AT_ONCE: usize = 8;
 const CHECKS_OF_AN_ADDRESS: usize = 2;
 
@@ -34,7 +34,7 @@ struct Record {
     accepted: Option<u64>,
     /// Hashes of the last ones that were wrong, the newest first.
     refused: VecDeque<u64>,
-    /// The failures in a row, and the end of the last one's pause. Its lock is the turn.
+    /// Consecutive failures, and when the current delay ends. The lock serializes attempts.
     failures: Arc<tokio::sync::Mutex<(u32, Instant)>>,
 }
 
@@ -53,7 +53,7 @@ impl Default for Throttle {
 }
 
 impl Throttle {
-    /// Runs `check` in its turn. An error returns only after the pause.
+    /// Runs `check` after earlier attempts. A failure is returned only after the delay.
     pub async fn attempt<T, E>(
         &self,
         address: IpAddr,
@@ -65,7 +65,7 @@ impl Throttle {
         let was_refused = || self.with_record(&key, |record| record.refused.contains(&password));
         let mut turn = None;
         if !was_accepted && !was_refused() {
-            // One that has waited ahead of it may have brought the same password.
+            // An attempt ahead in the queue may have tried the same password.
             turn = Some(failures.lock().await).filter(|_| !was_refused());
         }
         if let Some(pause_ends) = turn.as_ref().map(|turn| turn.1).filter(|end| *end > Instant::now()) {
@@ -98,7 +98,7 @@ impl Throttle {
     fn with_record<T>(&self, key: &(Holder, u64), work: impl FnOnce(&mut Record) -> T) -> T {
         let (mut records, now) = (self.records.lock(), Instant::now());
         if records.len() >= MAX_REMEMBERED {
-            // The younger half stays, so a guesser cannot push out the record that it is using.
+            // Keep the newer half, so that an attacker cannot evict their own active entry.
             let mut times: Vec<Instant> = records.values().map(|record| record.used).collect();
             let middle = *times.select_nth_unstable(MAX_REMEMBERED / 2).1;
             records.retain(|_, record| record.used > middle);

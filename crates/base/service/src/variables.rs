@@ -8,7 +8,7 @@ pub fn properties(prefix: &str) -> BTreeMap<String, String> {
 }
 
 fn properties_among(prefix: &str, variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, String> {
-    // The first are for Java. Kubernetes sets the others if a service has the name of the prefix.
+    // Skip JVM settings, and the variables that Kubernetes sets for a service of the same name.
     let is_foreign = |name: &str, value: &str| {
         name.ends_with("OPTS")
             || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"].iter().any(|it| name.starts_with(it))

@@ -4,42 +4,34 @@ pub use crate::common::backoff::Backoff;
 pub use crate::common::collect::Collect;
 pub use crate::common::sort::SharedSort;
 
-/// `HOST:PORT`.
 pub mod address {
     pub use crate::common::address::*;
 }
 
-/// The types and validators of configs.
 pub mod config_def {
     pub use crate::protocol::config_def::*;
 }
 
-/// The records that Connect's workers write for themselves.
 pub mod connect_records {
     pub use crate::protocol::connect_records::*;
 }
 
-/// Numbers, regular expressions and hashes as Java has them.
 pub mod java {
     pub use crate::common::java::*;
 }
 
-/// What differs between systems when a process asks about itself.
 pub mod process {
     pub use crate::common::process::*;
 }
 
-/// The states of the services beside a broker.
 pub mod service_report {
     pub use crate::protocol::service_report::*;
 }
 
-/// Locks without poisoning.
 pub mod sync {
     pub use crate::common::sync::*;
 }
 
-/// The topic configs of schema validation.
 pub mod validation_configs {
     pub use crate::common::validation_configs::*;
 }

@@ -12,7 +12,7 @@ use crate::boxed::SendBoxed;
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
 
-/// This bounds the size of a response.
+/// Bounds the size of a response.
 const GROUPS_PER_REQUEST: usize = 500;
 /// The number of concurrent requests to brokers before Kafka 3.0, which take one group in each.
 const CONCURRENT_REQUESTS: usize = 64;

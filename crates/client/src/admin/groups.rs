@@ -645,7 +645,7 @@ impl Admin {
     }
 }
 
-/// Returns the error of a coordinator that cannot serve the request. It gives that to every item.
+/// Returns the coordinator-level error, if any. A coordinator repeats it for every item.
 fn coordinator_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
     let coordinators = [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable, ErrorCode::CoordinatorLoadInProgress];
     match codes.next().map(ErrorCode::from_code) {

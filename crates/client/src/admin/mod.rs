@@ -96,11 +96,12 @@ enum Target {
     Controller,
 }
 
-/// How often a call asks again for a partition, topic or broker that is not in the metadata. This
-/// gives a recent change time to reach all brokers.
+/// The number of attempts for a partition, topic or broker missing from the metadata, so that a
+/// recent change can propagate.
 const UNKNOWN_ITEM_ATTEMPTS: u32 = 2;
 
-/// An item of a call. It names what has to be looked up again when its broker has changed.
+/// A key of a batched call. It names the topic or coordinator to look up again when its broker has
+/// changed.
 trait Item: Ord + Clone {
     fn topic(&self) -> Option<&str> {
         None
@@ -145,7 +146,7 @@ impl Admin {
         self.cluster.close();
     }
 
-    /// Returns a client for one call. All its work ends when the call's time limit is over.
+    /// Returns a client that is bound to the deadline of one call.
     fn call(&self) -> Admin {
         Admin { cluster: self.cluster.until(Instant::now() + self.cluster.call_timeout()) }
     }
@@ -187,7 +188,7 @@ impl Admin {
         }
     }
 
-    /// Pauses and recovers after a failed attempt. Fails if there is to be no other attempt.
+    /// Backs off and recovers after a failed attempt. Fails if no retry is allowed.
     async fn before_retry(&self, attempts: &mut Attempts<'_>, error: ClientError) -> Result<(), ClientError> {
         if !self.is_worth_a_retry(&error, attempts.failures()) {
             return Err(error);
@@ -407,12 +408,12 @@ impl Admin {
     }
 }
 
-/// Returns a retriable error, for a pause before an attempt that is already decided.
+/// Converts `error` to a retriable one, to back off before a retry that the caller has already
+/// decided on.
 fn retriable(error: ClientError) -> ClientError {
     if error.recovery().is_retriable() { error } else { ErrorCode::RequestTimedOut.into() }
 }
 
-/// Returns the same error for every item.
 fn all_failed<K: Ord, T>(items: impl IntoIterator<Item = K>, error: &ClientError) -> Results<K, T> {
     items.into_iter().map(|item| (item, Err(error.clone()))).collect_map()
 }
@@ -449,7 +450,7 @@ fn authorized_operations(bits: i32) -> Option<i32> {
 mod tests {
     use super::*;
 
-    /// The compiler checks this.
+    /// A compile-time check.
     #[test]
     fn calls_can_be_awaited_on_any_thread() {
         fn is_send<T: Send>(_: T) {}

@@ -87,7 +87,7 @@ pub struct TopicPartitionInfo {
     pub last_known_elr: Option<Vec<i32>>,
 }
 
-/// The most partitions that one response may describe.
+/// The maximum number of partitions in one response.
 const PARTITIONS_A_PAGE: i32 = 2000;
 
 impl Admin {

@@ -1,4 +1,4 @@
-//! Chooses the connection for a request, and finds a lost cluster again.
+//! Selects the connection for a request, and reconnects to an unreachable cluster.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -22,7 +22,8 @@ use crate::metadata::Broker;
 use crate::pool::{self, Pool, Standing, Use, first_of};
 use crate::reachability::{Brokers, Reachability};
 
-/// An attempt that the end of its call cuts off sooner than this says nothing about the address.
+/// A connection attempt that the call's deadline ends sooner than this does not prove the address
+/// unreachable.
 const CONCLUSIVE_WAIT: Duration = Duration::from_millis(900);
 
 impl Cluster {
@@ -32,8 +33,8 @@ impl Cluster {
     pub async fn any_connection(&self) -> Result<Connection, ClientError> {
         let metadata = self.metadata();
         let mut brokers: Vec<(Standing, &Broker)> = metadata.brokers.values().map(|it| (self.inner.pool.standing(it.id), it)).collect();
-        // Chance decides among equals. So clients that start together spread over the brokers, and
-        // none depends on one that is cut off from the controller.
+        // Break ties randomly, so that clients spread over the brokers and none sticks to one that
+        // cannot reach the controller.
         if brokers.len() > 1 {
             let mut random = Random::from_entropy();
             for last in 1..brokers.len() {
@@ -87,7 +88,7 @@ impl Cluster {
         })
     }
 
-    /// A connection for calls through this handle.
+    /// Binds a connection to this handle's deadline and change guard.
     fn lent(&self, connection: Connection) -> Connection {
         connection.until(self.deadline).guarded(self.inner.guard.clone())
     }
@@ -114,7 +115,6 @@ impl Cluster {
         Arc::clone(&self.inner.pool.losses().reachability)
     }
 
-    /// Records that connecting to an advertised address has failed.
     pub(crate) fn note_failure(&self, server: &(String, u16), failures: &ConnectFailures) {
         if failures.authentication().is_some() || !failures.failures.iter().any(is_conclusive) {
             return;
@@ -201,7 +201,7 @@ impl Cluster {
     /// Forgets the brokers and closes the connections to them, so that the client asks the
     /// bootstrap servers next (KIP-899, KIP-1102).
     pub(super) fn rebootstrap(&self) {
-        tracing::debug!("back to the bootstrap servers");
+        tracing::debug!("rebootstrapping");
         self.inner.pool.close();
         self.replace(|metadata| Some(metadata.without_brokers()));
     }
@@ -216,8 +216,8 @@ impl Cluster {
         self.inner.pool.losses().subscribe()
     }
 
-    /// Tries to reach the cluster, and each lost broker that belongs to it. Returns whether this
-    /// succeeded for all.
+    /// Reconnects to the cluster and to each of its unreachable brokers. Returns whether all
+    /// attempts succeeded.
     async fn regain_contact(&self) -> bool {
         if self.refresh(Topics::None, AutoCreate::Never).await.is_err() {
             return false;

@@ -45,7 +45,8 @@ const METADATA_WITH_ID: i16 = 2;
 const DESCRIBE_CONTROLLERS: i16 = 1;
 
 pub(super) struct IdentityCheck {
-    /// Another node id leads to a rebootstrap, so it is only checked if the client may do that.
+    /// A node id mismatch triggers a rebootstrap, so node ids are checked only if rebootstrapping
+    /// is enabled.
     checks_node_id: bool,
     allows_proxies: bool,
     /// The brokers whose addresses were accepted although another node answered there.
@@ -83,7 +84,6 @@ impl Cluster {
         Some((self.inner.identity_check.as_ref()?, self.metadata().cluster_id.clone().filter(|id| !id.is_empty())?))
     }
 
-    /// Returns whether an advertised address has ever led to this cluster.
     pub(super) fn has_reached_broker(&self) -> bool {
         self.inner.identity_check.as_ref().is_none_or(|check| check.has_reached_broker.load(Ordering::Relaxed))
     }
@@ -171,7 +171,7 @@ impl Cluster {
         let (mut rejected, mut failures, mut replacement) = (Vec::new(), Vec::new(), None);
         let start = Instant::now();
         loop {
-            // All servers together get one setup timeout, as they do at the first contact.
+            // All servers share one setup timeout, as in the initial bootstrap.
             let options = ConnectionOptions { setup_timeout: options.setup_timeout.saturating_sub(start.elapsed()), ..options.clone() };
             let (connection, index) = match connect_any_except(servers, &rejected, &options, credentials).await {
                 Ok(connected) => connected,

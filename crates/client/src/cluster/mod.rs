@@ -1,5 +1,4 @@
-//! A cluster from the view of a client: where its brokers are, which of them leads each partition,
-//! and how to send a request to the right one.
+//! The client's view of a cluster: broker addresses, partition leaders and request routing.
 //!
 //! [`Cluster::connect`] asks the bootstrap servers; after that the client uses the addresses that
 //! the brokers announce. It caches metadata, and fetches it again when it is older than
@@ -76,7 +75,7 @@ pub struct Cluster {
     inner: Arc<Inner>,
     /// The time limit for everything that goes through this handle.
     deadline: Option<Instant>,
-    /// The use for which this handle and its clones do not share connections with the others.
+    /// A private connection pool that this handle and its clones use for one kind of request.
     own: Option<(Use, Arc<Pool>)>,
 }
 
@@ -90,18 +89,17 @@ struct Inner {
     bootstrap: Vec<(String, u16)>,
     /// Whether the bootstrap servers are controllers, which know each other but no topics.
     controllers: bool,
-    /// How long metadata may be missing before the client returns to the bootstrap servers; `None`
-    /// if it never does.
+    /// How long metadata may be unavailable before a rebootstrap; `None` disables it.
     rebootstrap_after: Option<Duration>,
     /// `None` if new connections are not checked.
     identity_check: Option<IdentityCheck>,
     /// Since when the client has been trying to fetch metadata without success.
     metadata_wanted: Mutex<Option<Instant>>,
-    /// Whether a task looks for lost brokers.
+    /// Whether the task that reconnects to lost brokers is running.
     keeps_contact: AtomicBool,
     max_age: Duration,
     call_timeout: Duration,
-    /// How often a call may be retried.
+    /// The maximum number of retries for a call.
     retries: u32,
     backoff: Backoff,
     metadata: RwLock<Arc<Metadata>>,
@@ -132,7 +130,7 @@ impl Cluster {
             let map = &config.credentials().address_map;
             let mut bootstrap: Vec<_> = config.bootstrap_servers().iter().map(|it| map.advertised((it.host.clone(), it.port))).collect();
             let resolve_timeout = config.millis("bootstrap.resolve.timeout.ms");
-            // A client that connects later looks the names up again for as long as a call lasts.
+            // A lazily connecting client retries DNS resolution during each call instead.
             if !resolve_timeout.is_zero() && !config.connects_later() {
                 let actual: Vec<_> = bootstrap.iter().map(|server| map.actual(server)).collect();
                 await_address(&actual, resolve_timeout, config.millis("retry.backoff.ms")).await?;
@@ -172,7 +170,7 @@ impl Cluster {
             };
             match config.kind() {
                 _ if config.connects_later() => {}
-                // Users of an admin client wait for one call, and connecting is part of it.
+                // For an admin client, the initial connection counts towards the call timeout.
                 ClientKind::Admin => cluster.until(Instant::now() + call_timeout).make_contact().await?,
                 ClientKind::Producer | ClientKind::Consumer => cluster.make_contact().await?,
             }
@@ -194,20 +192,19 @@ impl Cluster {
         }
     }
 
-    /// Returns a handle for one call: no connection, request or wait through it takes longer than
-    /// `deadline`.
+    /// Returns a handle whose connection attempts, requests and waits all end by `deadline`.
     pub fn until(&self, deadline: Instant) -> Cluster {
         Cluster { deadline: Some(self.deadline.map_or(deadline, |earlier| earlier.min(deadline))), ..self.clone() }
     }
 
-    /// Returns a handle that shares the caches, and all connections except those to a chosen broker
-    /// for `use_`, which it makes with `config`. Closing the handle closes only these.
+    /// Returns a handle with its own broker connections for `use_`, made with `config`. It shares
+    /// the caches and all other connections, and closing it closes only its own.
     #[doc(hidden)]
     pub fn with_own_connections(&self, use_: Use, config: &ClientConfig, client_id: &str) -> Cluster {
         Cluster { own: Some((use_, Arc::new(Pool::new(config, client_id)))), ..self.clone() }
     }
 
-    /// Awaits `work` for as long as the call has time.
+    /// Awaits `work` until the call's deadline.
     async fn in_time<F: Future>(&self, work: F) -> Result<F::Output, ClientError> {
         let Some(deadline) = self.deadline else { return Ok(work.await) };
         let start = Instant::now();
@@ -215,7 +212,7 @@ impl Cluster {
         timeout_at(deadline, work).await.map_err(late)
     }
 
-    /// Returns what the client knows now, without a request.
+    /// Returns the cached metadata, without a request.
     pub fn metadata(&self) -> Arc<Metadata> {
         Arc::clone(&self.inner.metadata.read())
     }
@@ -234,25 +231,22 @@ impl Cluster {
         self.inner.call_timeout
     }
 
-    /// Returns whether the client was configured with the addresses of controllers, which know each
-    /// other but no topics.
+    /// Returns whether the client uses `bootstrap.controllers`, and so has no topic metadata.
     pub fn is_of_controllers(&self) -> bool {
         self.inner.controllers
     }
 
-    /// Returns what DescribeCluster should describe: the controllers if the client was configured
-    /// with their addresses, otherwise the brokers.
+    /// Returns the endpoint type for DescribeCluster: that of the bootstrap servers.
     pub(crate) fn endpoint_type(&self) -> i8 {
         if self.inner.controllers { CONTROLLERS } else { BROKERS }
     }
 
-    /// Returns the pauses between retries.
+    /// Returns the retry backoff.
     pub fn backoff(&self) -> &Backoff {
         &self.inner.backoff
     }
 
-    /// Returns the attempts of one call, with the cluster's time limit, number of retries and
-    /// pauses.
+    /// Returns the retry state for one call, with the cluster's timeout, retries and backoff.
     pub fn attempts(&self, call: &'static str) -> Attempts<'_> {
         Attempts::new(call, self.inner.call_timeout, &self.inner.backoff).limited(self.inner.retries, self.deadline)
     }
@@ -263,8 +257,7 @@ impl Cluster {
         self.deadline.map_or(of_request, |deadline| deadline.saturating_duration_since(Instant::now()).min(of_request))
     }
 
-    /// Fetches metadata once and updates the cache. Returns the response too, for its errors for
-    /// single topics.
+    /// Fetches metadata once and updates the cache. The returned response has per-topic errors.
     pub async fn refresh(&self, topics: Topics<'_>, auto_create: AutoCreate) -> Result<MetadataResponse, ClientError> {
         self.fetch_metadata(topics, auto_create).await
     }
@@ -300,7 +293,7 @@ impl Cluster {
         })
     }
 
-    /// Tells the guard which cluster the client has reached. Fails if it must not work there.
+    /// Reports the connected cluster to the change guard. Fails if the guard forbids that cluster.
     fn inform_guard(&self, response: &MetadataResponse) -> Result<(), RequestError> {
         let Some(guard) = &self.inner.guard else { return Ok(()) };
         let nodes = response.brokers.iter().flat_map(|node| {
@@ -331,8 +324,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns to the bootstrap servers if no broker has sent metadata for
-    /// `metadata.recovery.rebootstrap.trigger.ms`.
+    /// Rebootstraps after `metadata.recovery.rebootstrap.trigger.ms` without metadata.
     fn rebootstrap_if_overdue(&self) {
         let Some(after) = self.inner.rebootstrap_after else { return };
         let mut wanted = self.inner.metadata_wanted.lock();
@@ -343,7 +335,7 @@ impl Cluster {
         }
     }
 
-    /// Keeps a bootstrap connection for the broker that announces the same address.
+    /// Reuses a bootstrap connection for the broker that advertises the same address.
     async fn adopt(&self, response: &MetadataResponse, connection: Connection) {
         let port = connection.peer().port();
         let ip = connection.peer().ip();
@@ -521,8 +513,7 @@ impl Cluster {
         self.metadata().topic_by_id(topic_id).map(|topic| topic.name.clone())
     }
 
-    /// Does what is necessary before another attempt, apart from waiting: expires the topic, or
-    /// forgets the coordinator.
+    /// Prepares a retry by expiring the cached topic or coordinator. Does not back off.
     pub async fn recover(&self, error: &ClientError, topic: Option<&str>, coordinator: Option<(CoordinatorKind, &str)>) {
         match error.recovery() {
             Recovery::RefreshMetadata => {

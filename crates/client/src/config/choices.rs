@@ -5,8 +5,7 @@ use ottla_wire::internal::config_def::Validator;
 use super::ClientKind;
 use super::definitions::{DEFINITIONS, Definition, Effect, Type};
 
-/// Returns the properties that have an effect on this kind of client, each with its values if it
-/// has only a few.
+/// Returns the properties that affect this kind of client, with the values of enumerated ones.
 pub fn properties(kind: ClientKind) -> Vec<(&'static str, &'static [&'static str])> {
     let counts = |it: &&Definition| it.clients & kind.bit() != 0 && matches!(it.effect, Effect::Applied | Effect::OfSecurity);
     DEFINITIONS.iter().filter(counts).map(|definition| (definition.name, values(definition))).collect()

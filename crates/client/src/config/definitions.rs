@@ -14,16 +14,14 @@ pub(super) const CONSUMER: Clients = 2;
 pub(super) const PRODUCER: Clients = 4;
 pub(super) const ALL: Clients = ADMIN | CONSUMER | PRODUCER;
 
-/// What the client does with a value that a user sets. No value may be dropped silently, so each
-/// property has one of these.
+/// How the client treats a property. Every property has one, so none is ignored silently.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Effect {
     /// The client does what the property says.
     Applied,
-    /// Only TLS and logins use the property, and `security.protocol` turns them on.
+    /// A TLS or SASL property, which applies only if `security.protocol` enables that.
     OfSecurity,
-    /// The property has no effect. The user gets a warning, unless the value is one of the harmless
-    /// ones.
+    /// The property has no effect. Any value that is not in `harmless` causes a warning.
     Ignored { harmless: &'static [&'static str], reason: &'static str },
     /// Any value is an error, because ignoring it would give wrong results.
     Refused(&'static str),
@@ -31,8 +29,7 @@ pub(super) enum Effect {
 
 const NO_METRICS: Effect = Effect::Ignored { harmless: &[], reason: "this client reports no metrics" };
 
-/// The effect of the properties for serializers and deserializers. The harmless classes pass text
-/// and bytes on unchanged.
+/// Serializer classes are ignored, without a warning if they pass strings or bytes through.
 const BYTES: Effect = Effect::Ignored {
     harmless: &[
         "org.apache.kafka.common.serialization.ByteArrayDeserializer",
@@ -58,7 +55,6 @@ pub(super) struct Definition {
     pub(super) effect: Effect,
 }
 
-/// Returns the definition of `name` for a kind of client.
 pub(super) fn find(name: &str, client: Clients) -> Option<&'static Definition> {
     let start = DEFINITIONS.partition_point(|definition| definition.name < name);
     DEFINITIONS[start..].iter().take_while(|definition| definition.name == name).find(|definition| definition.clients & client != 0)
@@ -66,8 +62,7 @@ pub(super) fn find(name: &str, client: Clients) -> Option<&'static Definition> {
 
 /// Checks a value of `auto.offset.reset`.
 fn offset_reset(text: &str) -> Result<(), String> {
-    // As Java's `Duration.parse`: from days to seconds, but no years or months, and not negative as
-    // a whole.
+    // As Java's `Duration.parse`: no years or months. The total must not be negative.
     let is_duration =
         |text: &str| text.parse::<jiff::Span>().is_ok_and(|span| span.get_years() == 0 && span.get_months() == 0 && !span.is_negative());
     if matches!(text, "earliest" | "latest" | "none") || text.strip_prefix("by_duration:").is_some_and(is_duration) {
@@ -233,7 +228,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     Definition { name: "ssl.truststore.password", clients: ALL, ty: Type::Password, default: None, validator: Validator::Any, effect: Effect::OfSecurity },
     Definition { name: "ssl.truststore.type", clients: ALL, ty: Type::String, default: Some("JKS"), validator: Validator::Any, effect: Effect::OfSecurity },
     Definition { name: "transaction.timeout.ms", clients: PRODUCER, ty: Type::Int, default: Some("60000"), validator: Validator::Any, effect: Effect::Applied },
-    Definition { name: "transaction.two.phase.commit.enable", clients: PRODUCER, ty: Type::Boolean, default: Some("false"), validator: Validator::Any, effect: Effect::Ignored { harmless: &["false"], reason: "clients of Kafka 4.3 do not tell brokers of it either" } },
+    Definition { name: "transaction.two.phase.commit.enable", clients: PRODUCER, ty: Type::Boolean, default: Some("false"), validator: Validator::Any, effect: Effect::Ignored { harmless: &["false"], reason: "Kafka 4.3 clients do not send it to brokers either" } },
     Definition { name: "transactional.id", clients: PRODUCER, ty: Type::String, default: None, validator: Validator::NonEmpty, effect: Effect::Applied },
     Definition { name: "value.deserializer", clients: CONSUMER, ty: Type::Class, default: None, validator: Validator::Any, effect: BYTES },
     Definition { name: "value.serializer", clients: PRODUCER, ty: Type::Class, default: None, validator: Validator::Any, effect: BYTES },

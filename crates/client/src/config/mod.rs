@@ -41,8 +41,7 @@ use value::{Value, parse, parse_type};
 /// Kafka's default is 10 s.
 pub(crate) const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The kind of client that the properties are for. It decides which keys exist and which defaults
-/// they have.
+/// The kind of client, which determines the valid properties and their defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientKind {
     Admin,
@@ -150,16 +149,15 @@ pub struct ClientConfigBuilder {
     chooser: Option<ProfileChooser>,
 }
 
-/// Returns the profile for a client, or the reason why there can be none. It gets the addresses
-/// that the command line names and those from the environment. If only the environment has some,
-/// those of the returned profile replace them.
+/// Selects a client's profile, given the bootstrap addresses from the command line and from the
+/// environment. If only the environment has addresses, the profile's replace them.
 #[doc(hidden)]
 pub type ProfileChooser = Arc<dyn Fn(Option<&str>, Option<&str>) -> Result<Profile, String> + Send + Sync>;
 
-/// The properties that say where a client connects first.
+/// The properties that hold bootstrap addresses.
 const ADDRESS_KEYS: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"];
 
-/// A cluster to which the user has given a name: how to reach it, and what may be changed there.
+/// A named cluster profile: its connection properties and its guard against changes.
 #[derive(Clone, Debug, Default)]
 pub struct Profile {
     pub name: String,
@@ -170,11 +168,10 @@ pub struct Profile {
     pub is_fallback: bool,
 }
 
-/// Names of librdkafka, each with the property of Kafka that has the same meaning.
+/// Maps librdkafka property names to their Kafka equivalents.
 const ALIASES: &[(&str, &str)] = &[("metadata.broker.list", "bootstrap.servers"), ("sasl.mechanisms", "sasl.mechanism")];
 
-/// Names of librdkafka and of ottla that correspond to no single property of Kafka. The code for TLS
-/// and logins reads them.
+/// TLS and SASL properties of librdkafka and ottla that have no direct Kafka equivalent.
 const KNOWN_ELSEWHERE: &[&str] = &[
     "sasl.kerberos.keytab",
     "sasl.kerberos.principal",
@@ -239,7 +236,7 @@ impl ClientConfigBuilder {
         self
     }
 
-    /// Returns the addresses that count, of those from the accepted sources.
+    /// Returns the bootstrap addresses with the highest precedence among the accepted sources.
     fn addresses(&self, accepts: impl Fn(Source) -> bool) -> Option<&str> {
         let mut sources = self.given.iter().filter(|(source, _)| accepts(**source));
         sources.find_map(|(_, values)| ADDRESS_KEYS.iter().find_map(|key| values.get(*key))).map(String::as_str)
@@ -274,7 +271,7 @@ impl ClientConfigBuilder {
         let Some(profile) = self.profile.take().filter(|profile| !(profile.is_fallback && has_servers)) else { return self.merge() };
         let environment = self.given.entry(Source::Environment).or_default();
         for (key, value) in profile.properties {
-            // An address of another kind would contradict the one that is given.
+            // The profile's addresses would conflict with explicit ones under a different key.
             if !(has_servers && ADDRESS_KEYS.contains(&key.as_str())) {
                 environment.entry(key).or_insert(value);
             }
@@ -286,7 +283,7 @@ impl ClientConfigBuilder {
                 ClientKind::Consumer => config.string("group.id").filter(|group| !group.is_empty()).map(|_| ApiKey::JoinGroup),
                 ClientKind::Admin => None,
             };
-            // This happens here, before the client reads its first record.
+            // Check the guard now, before the client reads its first record.
             change.map_or(Ok(()), |change| guard.allows(change)).map_err(|reason| ConfigError::rule("profile", reason))?;
             config.guard = Some(guard.with_purpose(change));
         }
@@ -373,13 +370,12 @@ impl ClientConfig {
         &self.servers
     }
 
-    /// Returns what connections need for TLS and for their login.
+    /// Returns the TLS and SASL credentials.
     pub fn credentials(&self) -> &Credentials {
         &self.credentials
     }
 
-    /// Returns the warnings to print on stderr, one line each. At most one of them is about unknown
-    /// keys.
+    /// Returns one-line warnings for stderr. All unknown keys share one warning.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -389,7 +385,6 @@ impl ClientConfig {
         self.profile.as_deref()
     }
 
-    /// Returns the guard that can refuse changes.
     pub(crate) fn guard(&self) -> Option<&ChangeGuard> {
         self.guard.as_ref()
     }
@@ -438,8 +433,7 @@ impl ClientConfig {
         self.with_call_timeout(limit)
     }
 
-    /// Lets a client begin without a connection, as Kafka's clients do. It connects when a call
-    /// needs a broker.
+    /// Defers connecting until a call needs a broker, as Kafka's clients do.
     #[doc(hidden)]
     pub fn connecting_later(mut self) -> ClientConfig {
         self.connects_later = true;
@@ -459,8 +453,7 @@ impl ClientConfig {
         self.values.insert(key.to_owned(), (value, Source::Default));
     }
 
-    // These functions panic if this kind of client does not define the key, or defines it with
-    // another type: both are mistakes in this program.
+    // The getters panic on an undefined key or a wrong type, because both are programming errors.
     fn value(&self, key: &str) -> &Value {
         &self.values.get(key).unwrap_or_else(|| panic!("{key} is not a property of a {}", self.kind.noun())).0
     }
@@ -522,8 +515,7 @@ impl ClientConfig {
     }
 }
 
-/// Returns a warning with the keys that no client knows, each with the known key that was probably
-/// meant.
+/// Returns a warning that lists unknown keys, each with a spelling suggestion.
 fn unknown_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Option<String> {
     let with_hint = |key: &str| match suggest::closest(
         key,
@@ -558,8 +550,7 @@ pub fn is_property_of(kind: ClientKind, key: &str) -> bool {
     is_alias || definitions::find(key, kind.bit()).is_some() || (is_known(key) && definitions::find(key, definitions::ALL).is_none())
 }
 
-/// Returns whether a key belongs to any client, is an alias, or belongs to a provider or class that
-/// another value names.
+/// Returns whether a key is a property of any client, an alias, or a provider or class setting.
 fn is_known(key: &str) -> bool {
     definitions::find(key, definitions::ALL).is_some()
         || KNOWN_ELSEWHERE.contains(&key)
@@ -619,7 +610,7 @@ mod tests {
         assert_eq!(built(builder.clone().profile(profile.clone())), with("profile", "p"));
         let addressed = builder.environment(Some("env:1".to_owned()));
         assert_eq!(built(addressed.clone().profile(profile.clone())), with("env", "p"));
-        // What nobody asked for must not send its logins to another cluster.
+        // A fallback profile must not send its credentials to another cluster.
         assert_eq!(built(addressed.profile(Profile { is_fallback: true, ..profile })), with("env", "none"));
     }
 

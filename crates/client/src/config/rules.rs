@@ -14,12 +14,10 @@ use super::value::{Value, list_fault};
 use super::{BootstrapServer, ClientConfig, ClientKind, ConfigError, Source};
 use crate::credentials::Credentials;
 
-/// The only class that `partitioner.class` may name; without a value the client uses the default
-/// partitioner.
+/// The only supported value of `partitioner.class`.
 const ROUND_ROBIN_PARTITIONER: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
 
-/// Properties that may not be set with `group.protocol=consumer`, in the order in which Kafka lists
-/// them.
+/// Properties that may not be set with `group.protocol=consumer`, in Kafka's order.
 const OF_OTHERS_THAN_CONSUMER: &[&str] =
     &["partition.assignment.strategy", "heartbeat.interval.ms", "session.timeout.ms", "share.acknowledgement.mode", "share.acquire.mode"];
 
@@ -41,8 +39,7 @@ const OF_OTHERS_THAN_SHARE_GROUPS: &[&str] = &[
 ];
 
 impl ClientConfig {
-    /// Returns a warning that names the properties without effect, with the reasons. Returns an
-    /// error if a property is set that must not be ignored.
+    /// Returns a warning that lists the ignored properties. Fails if one is unsafe to ignore.
     pub(super) fn without_effect(&self) -> Result<Option<String>, ConfigError> {
         let mut ignored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for (key, (value, _)) in self.values.iter().filter(|(_, (_, source))| *source != Source::Default) {
@@ -76,7 +73,7 @@ impl ClientConfig {
         Ok(())
     }
 
-    /// Reads the keys and the login that `security.protocol` asks for.
+    /// Loads the TLS keys and SASL credentials that `security.protocol` requires.
     pub(super) fn load_credentials(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         const KEY: &str = "security.protocol";
         let protocol = self.string(KEY).and_then(SecurityProtocol::from_name).unwrap_or(SecurityProtocol::Plaintext);

@@ -1,4 +1,4 @@
-//! Parses a property's text as its definition requires, by the rules that nodes use too.
+//! Parses and validates a property's value, with the same rules as the broker.
 //!
 //! Differs: the client accepts more than Kafka's `ConfigDef`. It also trims the spaces of Unicode,
 //! such as the no-break space of a text that was copied from a web page, and it reads `inf` and
@@ -37,7 +37,7 @@ pub(super) fn parse_type(key: &str, ty: Type, text: &str) -> Result<Value, Confi
     value.map_err(|reason| ConfigError::invalid(key, text, reason))
 }
 
-/// Returns what the items of a list must not be, if they are.
+/// Returns the violation if a list has duplicate or empty items.
 pub(super) fn list_fault(items: &[String]) -> Option<&'static str> {
     if items.iter().collect_set().len() != items.len() {
         return Some("duplicated");

@@ -43,8 +43,8 @@ pub enum Disconnect {
 }
 
 impl Disconnect {
-    /// Returns whether the connection merely broke, so that the next one may work. The texts of
-    /// [`Disconnect::Io`] also tell of a token that cannot be had, and of a port without TLS.
+    /// Returns whether this is a transient socket failure. Not every [`Disconnect::Io`] is: that
+    /// variant also reports an unavailable token and a port without TLS.
     #[doc(hidden)]
     pub fn is_broken_off(&self) -> bool {
         const OF_SOCKETS: [&str; 6] = ["broken pipe", "closed the", "connection ", "host unreachable", "network unreachable", "timed out"];
@@ -55,7 +55,7 @@ impl Disconnect {
     }
 }
 
-/// Why one side has not accepted the other. Another attempt would fail in the same way.
+/// A TLS or SASL failure, which is not retriable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AuthenticationError {
@@ -119,8 +119,7 @@ impl ConnectError {
         }
     }
 
-    /// Returns whether another attempt would fail in the same way. That is so if something
-    /// responded, but not a broker that this client can talk to.
+    /// Returns whether the error is permanent: the peer responded, but is not a usable broker.
     fn is_final(&self) -> bool {
         match self {
             ConnectError::Disconnected(Disconnect::Authentication(_)) => true,
@@ -216,12 +215,11 @@ impl RequestError {
     }
 }
 
-/// Names a request in a message.
 fn name(api: ApiKey) -> &'static str {
     if api == ApiKey::LATER { "this request" } else { api.name() }
 }
 
-/// Describes what the version lacks for a request.
+/// Displays which feature of a request the negotiated version lacks.
 struct Lacks<'a>(&'a EncodeError);
 
 impl fmt::Display for Lacks<'_> {

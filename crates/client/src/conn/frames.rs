@@ -1,5 +1,4 @@
-//! The two tasks of a connection. One writes frames; the other reads them and recognises servers
-//! that do not speak Kafka's protocol.
+//! A connection's writer and reader tasks. The reader also detects non-Kafka servers.
 
 use std::io;
 use std::sync::Arc;
@@ -17,9 +16,9 @@ use super::{Disconnect, Outgoing, Shared, reason, tls};
 
 /// How much the reader allocates at a time for a frame that was announced but has not arrived.
 const READ_AHEAD: usize = 8 << 20;
-/// The least room that a read from the socket gets.
+/// The minimum free buffer capacity for a socket read.
 const LEAST_READ: usize = 16 << 10;
-/// A frame of which so much has yet to arrive gets a buffer of its own.
+/// A frame with at least this many bytes outstanding gets a dedicated buffer.
 const LARGE_FRAME: usize = 128 << 10;
 
 pub(super) async fn write_frames(mut writer: Writer, mut queue: mpsc::UnboundedReceiver<Outgoing>, mut session: Option<Session>) {
@@ -54,7 +53,7 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
     let max = shared.options.max_response_bytes;
     let (mut buffer, mut spares, mut last_size) = (BytesMut::new(), Spares::default(), 0);
     loop {
-        // The next frame is probably like the last. With room for it, it needs one read and no copy.
+        // Reserve for a frame as large as the last one, so that it needs one read and no copy.
         if buffer.is_empty() && (LEAST_READ / 2..LARGE_FRAME).contains(&last_size) {
             buffer.reserve(last_size + 2 * LEAST_READ);
         }
@@ -96,7 +95,7 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
     }
 }
 
-/// Reads until `buffer` holds the size of the next frame, and drops the spares if they expire first.
+/// Reads the next frame's size prefix, and frees the pooled buffers if they expire first.
 async fn await_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, spares: &mut Spares) -> Result<(), io::Result<()>> {
     if let Some(expiry) = spares.expiry() {
         match timeout_at(expiry, fill(socket, buffer, 4)).await {
@@ -131,7 +130,7 @@ async fn read_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, size: usize, s
 async fn fill(socket: &mut ReadHalf, buffer: &mut BytesMut, wanted: usize) -> Result<(), io::Result<()>> {
     while buffer.len() < wanted {
         let missing = wanted - buffer.len();
-        // To make room can copy what has arrived.
+        // Reserving capacity may copy the buffered bytes.
         if buffer.is_empty() || buffer.capacity() - buffer.len() < missing {
             buffer.reserve(missing.clamp(LEAST_READ, READ_AHEAD));
         }

@@ -1,5 +1,4 @@
-//! Logs a connection in, and again before its session ends. Sources: `SaslClientAuthenticator`;
-//! KIP-152, KIP-368.
+//! SASL authentication and re-authentication. Sources: `SaslClientAuthenticator`; KIP-152, KIP-368.
 //!
 //! Invariant: no other request is written during a login, because the login borrows the writer.
 
@@ -22,10 +21,10 @@ use super::{ServedApis, decode_response};
 use crate::config::ClientConfig;
 use crate::credentials::{GSSAPI, Mechanism};
 
-/// Brokers refuse a connection that logs in again more often than this.
+/// The minimum interval between re-authentications that brokers accept.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The login of one connection.
+/// The SASL session of one connection.
 pub(super) struct Session {
     client: Arc<SaslClient>,
     /// The broker's name, as the configuration or the cluster gives it.
@@ -38,7 +37,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Logs in for the first time.
+    /// Performs the initial authentication.
     pub(super) async fn begin(writer: &mut Writer, mechanism: &Mechanism, host: &str, served: &ServedApis) -> Result<Session, Disconnect> {
         let client = match mechanism {
             Mechanism::Supported(client) => Arc::clone(client),
@@ -109,8 +108,7 @@ fn disconnect(NoLogin { reason, is_final }: NoLogin) -> Disconnect {
     if is_final { AuthenticationError::Credentials(reason).into() } else { Disconnect::Io(reason) }
 }
 
-/// Returns a moment between 85 and 95 % of a session, so that connections that began together do
-/// not all log in together.
+/// Returns when to re-authenticate: at 85 to 95 % of the lifetime, to spread out connections.
 fn renewal(start: Instant, lifetime_ms: i64) -> Option<Instant> {
     let lifetime_ms = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0)?;
     start.checked_add(Duration::from_millis(lifetime_ms.saturating_mul(85 + Random::from_entropy().below(11)) / 100))

@@ -1,5 +1,4 @@
-//! One TCP connection to a broker. Callers can send requests without waiting for earlier responses,
-//! and each of them gets the response to its own request.
+//! One TCP connection to a broker, with request pipelining.
 //!
 //! A writer task sends frames in the order of the calls of [`Connection::start`]; a reader task
 //! passes each response to the request with its correlation id. A new connection does the TLS
@@ -53,9 +52,8 @@ use writer::Writer;
 
 use super::guard::ChangeGuard;
 
-/// The first correlation id. Its bytes are two line ends, so that a server with a line-based
-/// protocol such as HTTP takes the first request for a complete but invalid one and responds at
-/// once. Without them it would wait for a line end until one side times out.
+/// The first correlation id. Its bytes are CRLF CRLF, so that a line-based server such as HTTP
+/// rejects the first request at once instead of waiting for a line end until a timeout.
 const FIRST_CORRELATION_ID: i32 = 0x0d0a_0d0a;
 
 /// The version of a connection's first ApiVersions request. Version 5 would tell nothing more, and
@@ -150,7 +148,7 @@ fn highest_common(ours: VersionRange, theirs: VersionRange) -> Option<i16> {
 
 type ResponseBytes = Result<Bytes, Disconnect>;
 
-/// A request without its type, so that the code which sends it is compiled once for all APIs.
+/// A type-erased request, so that the sending code is compiled once for all APIs.
 struct Encoded {
     api: ApiKey,
     version: i16,
@@ -234,16 +232,14 @@ impl Shared {
         self.state().throttled_until.filter(|until| *until > Instant::now())
     }
 
-    /// Sends nothing for this time. A longer pause that the broker asked for earlier stays in
-    /// force.
+    /// Pauses sending for `duration`, without shortening an earlier throttle.
     fn throttle(&self, duration: Duration) {
         let until = Instant::now() + duration;
         let mut state = self.state();
         state.throttled_until = Some(state.throttled_until.map_or(until, |earlier| earlier.max(until)));
     }
 
-    /// Returns when the connection was last used, which is now if a request still waits for its
-    /// response.
+    /// Returns when the connection was last used; now, if a request is in flight.
     fn idle_since(&self) -> Instant {
         let state = self.state();
         if state.pending.is_empty() { state.last_used } else { Instant::now() }
@@ -292,7 +288,7 @@ pub struct Connection {
     handle: Arc<Handle>,
     /// The time limit for all requests through this handle.
     deadline: Option<Instant>,
-    /// Asked before a request through this handle changes something.
+    /// Checked before each request that modifies the cluster.
     guard: Option<ChangeGuard>,
 }
 
@@ -303,7 +299,7 @@ impl fmt::Debug for Connection {
 }
 
 /// A request that has been queued or sent.
-#[must_use = "the answer is lost unless it is waited for"]
+#[must_use = "the response is lost unless it is awaited"]
 pub struct Pending<R: Request> {
     call: Call,
     request: PhantomData<fn() -> R>,
@@ -373,8 +369,7 @@ impl Call {
     }
 }
 
-/// Keeps the time limit of a request whose caller has stopped waiting. Otherwise a dead connection
-/// would stay open, and every later request would wait behind this one.
+/// Enforces the timeout of an abandoned request, so that a dead connection cannot block later ones.
 fn close_if_unanswered(shared: &Arc<Shared>, response: oneshot::Receiver<ResponseBytes>, deadline: Instant) {
     let shared = Arc::clone(shared);
     match tokio::runtime::Handle::try_current() {
@@ -383,7 +378,7 @@ fn close_if_unanswered(shared: &Arc<Shared>, response: oneshot::Receiver<Respons
                 shared.close(Disconnect::RequestTimedOut);
             }
         })),
-        // This thread has no timer that could keep the limit.
+        // Without a runtime there is no timer to enforce the timeout.
         Err(_) => shared.close(Disconnect::ClosedHere),
     }
 }
@@ -526,14 +521,13 @@ impl Connection {
         Ok(Connection { handle: Arc::new(handle), deadline: None, guard: None })
     }
 
-    /// Returns the same connection for a call that must end by `deadline`; `None` removes the
-    /// limit.
+    /// Binds the connection to a call's deadline; `None` removes it.
     pub(super) fn until(mut self, deadline: Option<Instant>) -> Connection {
         self.deadline = deadline;
         self
     }
 
-    /// Returns the same connection, but `guard` can refuse requests that change the cluster.
+    /// Attaches a guard that can reject requests that modify the cluster.
     pub(super) fn guarded(mut self, guard: Option<ChangeGuard>) -> Connection {
         self.guard = guard;
         self
@@ -596,7 +590,6 @@ impl Connection {
         self.handle.shared.state().timed_out_at
     }
 
-    /// Returns whether a response has arrived after `moment`.
     pub(super) fn has_answered_since(&self, moment: Instant) -> bool {
         self.handle.shared.state().answered_at > moment
     }
@@ -693,8 +686,7 @@ impl Connection {
     }
 }
 
-/// Returns the pieces of a frame. They are all in memory, because a client does not send records
-/// from files.
+/// Returns a frame's chunks. All are in memory, because a client sends no file regions.
 fn in_memory(frame: Frame) -> Result<Vec<Bytes>, EncodeError> {
     let pieces = frame.chunks.into_iter().map(|chunk| match chunk {
         Chunk::Bytes(bytes) => Ok(bytes),
@@ -742,7 +734,7 @@ pub(super) fn reason(error: &io::Error) -> String {
     }
 }
 
-/// Returns the request for what a node supports, with the name and the version of this software.
+/// Builds an ApiVersions request with this client's software name and version.
 pub fn api_versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest {
         client_software_name: SOFTWARE_NAME.to_owned(),

@@ -1,4 +1,4 @@
-//! The buffers of a connection's last large responses, which the next ones can use again.
+//! A per-connection buffer pool for large responses.
 //!
 //! The allocator gives such a buffer back to the system soon after it is freed, so a new one for
 //! each fetch would have to be paged in each time.
@@ -9,15 +9,15 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::time::Instant;
 
-/// A consumer may hold a response for each partition that it reads. A spare is only added while all
-/// others are in use, so a connection has no more of them than it has needed at one time.
+/// The maximum pool size; a consumer may hold one response per partition. The pool grows only while
+/// all its buffers are in use.
 const MOST: usize = 16;
-/// A connection that gets no large response for so long frees its spares.
+/// The pool is freed after this long without a large response.
 const KEPT_FOR: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Spares {
-    /// Each is the empty rest behind a response, and shares its memory with it.
+    /// Each is the empty tail of a response's buffer, and shares its allocation.
     buffers: VecDeque<BytesMut>,
     expiry: Option<Instant>,
 }
@@ -25,7 +25,7 @@ pub(super) struct Spares {
 impl Spares {
     /// Returns an empty buffer for at least `size` bytes.
     pub(super) fn take(&mut self, size: usize) -> BytesMut {
-        // A rest can grow without an allocation only if its response is gone.
+        // The allocation can be reclaimed only after its response has been dropped.
         let free = self.buffers.iter_mut().position(|buffer| buffer.try_reclaim(buffer.capacity() + 1));
         let spare = free.and_then(|at| self.buffers.remove(at)).filter(|spare| spare.capacity() >= size);
         // The next responses are often a little larger.
@@ -42,7 +42,7 @@ impl Spares {
         self.expiry = Some(Instant::now() + KEPT_FOR);
     }
 
-    /// Returns when the spares should be dropped, or `None` if none was ever kept.
+    /// Returns when the pool expires, or `None` if it was never used.
     pub(super) fn expiry(&self) -> Option<Instant> {
         self.expiry
     }

@@ -1,10 +1,9 @@
-//! Commits offsets, one commit after another, in the order in which callers, the timer and
-//! rebalances requested them.
+//! Sends offset commits in the order in which callers, auto-commit and rebalances requested them.
 //!
 //! Invariants: a commit is only retried if a caller waits for it, and later commits wait until it
 //! has finished. So the retry of an old commit can never move a committed offset back. A commit
 //! belongs to the member that requested it, and a position to the topic that it was read from;
-//! neither is used for a successor of the same name.
+//! neither carries over to a rejoined member or a recreated topic.
 //!
 //! Source: `ConsumerCoordinator` (`commitOffsetsAsync`, `commitOffsetsSync`,
 //! `OffsetCommitResponseHandler`), `CommitRequestManager`.
@@ -59,8 +58,7 @@ pub(super) struct Commit {
 }
 
 impl Shared {
-    /// Queues a commit after all that were requested before. `state`, which the caller has locked,
-    /// contains the member that commits.
+    /// Queues a commit for the group member in `state`, which the caller has locked.
     fn queue_commit(&self, state: &State, positions: Positions, limit: Option<Duration>, done: Option<oneshot::Sender<CommitResult>>) {
         let commit = Commit {
             positions,
@@ -77,14 +75,12 @@ impl Shared {
         };
         match refused {
             Some(error) => drop(commit.done.map(|done| done.send(Err(error)))),
-            // The queue only ends when the consumer is closed, and then the sender of the result is
-            // dropped too.
+            // Sending fails only after the consumer has closed, which drops `done` too.
             None => drop(self.commits.send(commit)),
         }
     }
 
-    /// Waits for the commits that were requested before, then commits the result of `positions`,
-    /// and retries until `limit` is over.
+    /// Waits for earlier commits, then commits `positions`, retrying for up to `limit`.
     pub(super) async fn commit(&self, positions: impl FnOnce(&State) -> Positions, limit: Duration) -> CommitResult {
         let (done, outcome) = oneshot::channel();
         {
@@ -129,8 +125,8 @@ async fn received(outcome: oneshot::Receiver<CommitResult>) -> CommitResult {
     outcome.await.unwrap_or_else(|_| Err(ClientError::Closed("consumer").into()))
 }
 
-/// Returns the result of a retried commit. The commit keeps its time limit itself and then has a
-/// better reason, unless it is still waiting for the commit of another caller.
+/// Awaits a retried commit. The commit enforces `limit` itself, with a more specific error, so this
+/// timeout only matters while it is queued behind another one.
 async fn received_within(limit: Duration, outcome: oneshot::Receiver<CommitResult>) -> CommitResult {
     timeout(limit + Duration::from_millis(50), received(outcome)).await.unwrap_or_else(|_| Err(timed_out(limit, None)))
 }
@@ -198,8 +194,7 @@ struct Committer {
     queue: mpsc::UnboundedReceiver<Commit>,
     /// Commits without retries that have no response yet.
     sent: JoinSet<()>,
-    /// When the last search for the coordinator failed. Commits that were requested earlier had
-    /// been waiting for the same search.
+    /// The last failed coordinator lookup. It also applies to commits queued before that time.
     unreachable: Option<(Instant, ClientError)>,
 }
 
@@ -298,8 +293,7 @@ impl Committer {
     }
 }
 
-/// Returns whether an error means that the coordinator has moved or cannot be reached. In that case
-/// the next commit looks it up again.
+/// Invalidates the coordinator and returns true if it has moved or is unreachable.
 fn is_elsewhere(shared: &Shared, error: &ClientError) -> bool {
     let unanswered = error.code().is_none_or(|code| code == ErrorCode::RequestTimedOut) && error.recovery().is_retriable();
     let is_elsewhere = unanswered || error.recovery() == Recovery::FindCoordinator;
@@ -328,7 +322,6 @@ impl Commit {
         shared.settings.by_consumer_protocol && is_same && state.member.generation >= 0 && state.losses == self.losses
     }
 
-    /// Returns the member for the request.
     fn member(&self, shared: &Shared) -> Option<Member> {
         if self.is_by_present_member(shared) { Some(shared.state().member.clone()) } else { self.member.clone() }
     }
@@ -342,8 +335,7 @@ impl Commit {
         let last = if by_name { LAST_BY_NAME } else { i16::MAX };
         let version = connection.version_up_to::<OffsetCommitRequest>(last).map_err(ClientError::from)?;
         let metadata = shared.cluster.metadata();
-        // If the request contains topic ids, the coordinator itself checks whether the topic is
-        // still the same.
+        // With topic ids in the request, the coordinator itself detects a recreated topic.
         let is_current = |partition: &TopicPartition, position: &Position| {
             let known = metadata.topic(&partition.topic).map(|topic| topic.id).filter(|id| !id.is_zero());
             version > LAST_BY_NAME || position.topic_id.is_zero() || known.is_none_or(|id| id == position.topic_id)

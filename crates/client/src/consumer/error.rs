@@ -40,7 +40,7 @@ pub enum ConsumerError {
 }
 
 impl ConsumerError {
-    /// Returns the error code of the broker that refused, if a broker did.
+    /// Returns the broker's error code, if the error came from a broker.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             ConsumerError::Client(error) => error.code(),

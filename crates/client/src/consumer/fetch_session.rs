@@ -1,8 +1,6 @@
-//! What a broker remembers of this consumer's fetches, so that each fetch only has to contain the
-//! changes (KIP-227).
+//! The client side of incremental fetch sessions (KIP-227).
 //!
-//! This file only keeps state and does no I/O. Invariant: either the broker remembers the same as
-//! this session, or the next fetch is a full one.
+//! No I/O. Invariant: the session matches the broker's copy, or the next fetch is a full one.
 //!
 //! Source: `FetchSessionHandler`, `FetchMetadata`; KIP-516 (topic ids).
 
@@ -16,15 +14,13 @@ use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 
 use crate::fetch_order::FetchOrder;
 
-/// The id that means "no session".
 const NO_SESSION: i32 = 0;
-/// The epoch of a fetch that contains all partitions, and starts a session if the broker has room
-/// for one.
+/// The epoch of a full fetch, which creates a session if the broker has a free slot.
 const FULL_EPOCH: i32 = 0;
 /// The epoch of a fetch that ends its session.
 const FINAL_EPOCH: i32 = -1;
 
-/// What a fetch requests of a partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Wanted {
     /// Zero if it is unknown.
@@ -34,7 +30,7 @@ pub(super) struct Wanted {
     pub(super) max_bytes: i32,
 }
 
-/// How a response can be used.
+/// The classification of a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answered {
     /// It covers every requested partition.
@@ -62,8 +58,7 @@ pub(super) struct FetchSession {
 }
 
 impl FetchSession {
-    /// Fills `request` so that the broker fetches `next`. `by_id` says that topics are identified
-    /// by id.
+    /// Fills `request` to fetch `next`, with topic ids instead of names if `by_id` is set.
     pub(super) fn plan(&mut self, next: BTreeMap<TopicPartition, Wanted>, by_id: bool, request: &mut FetchRequest) {
         if self.by_id != by_id {
             // This ends the session and starts another one.
@@ -165,8 +160,7 @@ impl FetchSession {
         answer
     }
 
-    /// Notes that a fetch has failed. The broker may or may not have received it, so the next fetch
-    /// ends the session and starts another one.
+    /// Records a failed fetch. The broker's state is unknown, so the next one starts a new session.
     pub(super) fn failed(&mut self) {
         self.epoch = FULL_EPOCH;
     }

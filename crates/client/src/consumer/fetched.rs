@@ -1,5 +1,4 @@
-//! The part of a Fetch response for one partition. It holds the batches as they arrived, and turns
-//! them into records one batch at a time.
+//! One partition's data from a Fetch response, decoded lazily one batch at a time.
 //!
 //! The caller can borrow records instead of owning them, which is cheaper. A compressed batch is
 //! decompressed as a whole, because that is faster than streaming. Messages of the formats before
@@ -24,7 +23,6 @@ use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
 use super::{ConsumerRecord, LentRecord};
 use crate::admin::IsolationLevel;
 
-/// The settings for reading records from batches.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
     pub(crate) isolation_level: IsolationLevel,
@@ -34,7 +32,6 @@ pub(crate) struct Reading {
 /// A function that gets borrowed records.
 pub(super) type Visit<'a> = dyn FnMut(&LentRecord<'_>) + 'a;
 
-/// The part of a Fetch response for one partition.
 pub(crate) struct Fetched {
     pub(super) partition: TopicPartition,
     topic: Arc<str>,
@@ -45,7 +42,7 @@ pub(crate) struct Fetched {
     /// The position in `bytes` of the current batch, and of the next one.
     batch_at: usize,
     at: usize,
-    /// `at` has gone past the batch at hand.
+    /// Whether `at` has already advanced past the current batch.
     is_open: bool,
     next_offset: i64,
     last_epoch: Option<i32>,
@@ -93,8 +90,7 @@ impl Fetched {
         }
     }
 
-    /// Returns the offset after the last whole batch, where the next fetch starts; `None` if there
-    /// is no whole batch.
+    /// Returns the next fetch offset: the end of the last complete batch, if there is one.
     pub(super) fn end(&self) -> Option<i64> {
         let mut rest = self.bytes.slice(self.at..);
         let mut end = None;
@@ -137,8 +133,7 @@ impl Fetched {
         extent(&self.bytes).err().unwrap_or(BatchError::Truncated { position: 0, needed, available: needed })
     }
 
-    /// Returns the consumer's position after the records that were read so far: the next offset,
-    /// and the leader epoch of the last batch.
+    /// Returns the next offset to read, and the leader epoch of the last batch that was read.
     pub(crate) fn position(&self) -> (i64, Option<i32>) {
         (self.next_offset, self.last_epoch)
     }
@@ -182,8 +177,7 @@ impl Fetched {
                     headers: Vec::new(),
                 }));
             }
-            // In a compacted log the last records of a batch may be missing, so the batch can end
-            // after its last record.
+            // Compaction may have removed the batch's last records.
             self.next_offset = self.next_offset.max(self.batch_end);
             if !self.next_batch()? {
                 return Ok(None);
@@ -215,8 +209,7 @@ impl Fetched {
     pub(super) fn visit_batch(&mut self, visit: &mut Visit<'_>) -> Result<Option<usize>, BatchError> {
         let mut count = 0;
         if !self.records.is_empty() || self.messages.take().is_some() {
-            // Records that were already taken out of their batch cannot be borrowed, so the batch
-            // is read again.
+            // Already decoded records cannot be borrowed, so reread the batch.
             self.at = self.batch_at;
             self.records.clear();
         }
@@ -309,7 +302,7 @@ impl Fetched {
         let batch = match BatchView::parse(rest) {
             Ok(batch) => batch,
             Err(BatchError::OldMagic { .. }) => return Ok(self.open_message(rest)?.then_some(None)),
-            // The broker cuts the last batch at the size limit.
+            // The broker truncates the last batch at the size limit.
             Err(BatchError::Truncated { .. }) => return Ok(None),
             Err(error) => return Err(error),
         };

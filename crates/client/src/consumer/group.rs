@@ -1,5 +1,4 @@
-//! The task that keeps this consumer a member of its group with the classic protocol. [`Group`]
-//! sends the requests; this file is what a consumer adds to them.
+//! The consumer's membership task for the classic group protocol, built on [`Group`].
 //!
 //! It joins when there is a subscription and a poll. It assigns the partitions if the coordinator
 //! makes it the group's leader, and joins again when the coordinator asks for it or the topics
@@ -36,8 +35,7 @@ struct ConsumerProtocol {
     cooperative: bool,
     /// The topics of the last attempt to join.
     topics: BTreeSet<String>,
-    /// Only in a leader: the topics of all members, each with its number of partitions at the last
-    /// assignment, which is 0 if it did not exist.
+    /// Leader only: each group topic's partition count at the last assignment, or 0 if missing.
     counted: BTreeMap<String, usize>,
     /// The last assignment, which the sticky assignor gets.
     last_assigned: Option<(Vec<TopicPartition>, i32)>,
@@ -231,8 +229,7 @@ impl ConsumerProtocol {
         Ok(())
     }
 
-    /// Assigns the partitions to the members, and watches their topics from now on. Only the leader
-    /// does this.
+    /// Leader only: computes the assignment, and starts watching all members' topics.
     async fn assign(&mut self, group: &mut Group, response: &JoinGroupResponse) -> Result<Vec<(String, Bytes)>, Interruption> {
         let name = response.protocol_name.as_deref().unwrap_or_default();
         let assignor = Assignor::parse(name).ok_or_else(|| inconsistent(format!("the coordinator chose the unknown protocol {name}")))?;
@@ -275,8 +272,7 @@ impl ConsumerProtocol {
         self.counted = counted;
     }
 
-    /// Applies the assignment from the leader. A cooperative member that has given up partitions
-    /// joins again to report it.
+    /// Applies the leader's assignment. A cooperative member rejoins after revoking partitions.
     async fn take_assignment(&mut self, group: &mut Group, assignment: Bytes) -> Result<(), Interruption> {
         let partitions =
             protocol::read_assignment(assignment).map_err(|error| inconsistent(format!("the assignment cannot be read: {error}")))?;

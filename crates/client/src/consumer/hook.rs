@@ -1,5 +1,4 @@
-//! The caller's part in a rebalance: work that has to happen before partitions go, and before new
-//! ones are read.
+//! Rebalance callbacks that run before partitions are revoked, and before new ones are read.
 //!
 //! Source: `ConsumerRebalanceListener`.
 
@@ -152,7 +151,7 @@ impl Consumer {
                 RebalanceEvent::Lost(partitions) => hook.on_partitions_lost(self, partitions).await?,
                 RebalanceEvent::Assigned(partitions) => hook.on_partitions_assigned(self, partitions).await?,
             }
-            // The next turn wakes both tasks.
+            // The next loop iteration wakes both tasks.
             self.shared.state().hook_succeeded(&event);
         }
     }

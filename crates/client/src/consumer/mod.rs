@@ -131,15 +131,14 @@ struct Shared {
     settings: Settings,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
-    /// Notified when there is something for callers: records, an error or a position.
+    /// Wakes callers when records, an error or a position are available.
     ready: Notify,
-    /// Notified when there is something for the driver: a partition, free space or a seek.
+    /// Wakes the driver after an assignment, a seek or freed buffer space.
     wake: Notify,
-    /// Notified when there is something for the group's task: a subscription, a poll, a permission
-    /// or changed topics.
+    /// Wakes the group task after a subscription, a poll, a revoke permission or a topic change.
     group_wake: Notify,
     closing: watch::Sender<bool>,
-    /// Goes to [`commits`].
+    /// The queue of the [`commits`] task.
     commits: mpsc::UnboundedSender<commits::Commit>,
     /// Poisoned once the listener has panicked, so that it is not called again.
     listener: std::sync::Mutex<Option<RebalanceListener>>,
@@ -151,8 +150,7 @@ impl Shared {
         self.state.lock()
     }
 
-    /// Stores an error for the next poll. If the same error returns while there is no poll, it is
-    /// stored once.
+    /// Stores an error for the next poll, unless the same error is already pending.
     fn fail(&self, error: ConsumerError) {
         {
             let mut state = self.state();
@@ -211,7 +209,7 @@ impl Shared {
     }
 }
 
-/// Counts a poll until it ends or its future is dropped.
+/// Marks a poll as active until it ends or its future is dropped.
 struct Polling<'a>(Option<&'a Shared>);
 
 impl<'a> Polling<'a> {
@@ -239,8 +237,7 @@ impl Drop for Polling<'_> {
 
 /// The default time limit for closing a consumer, as in Kafka.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The part of the time limit for closing that is reserved for leaving the group, after the last
-/// commit.
+/// The part of the close timeout that is reserved for leaving the group.
 const TO_LEAVE: Duration = Duration::from_millis(500);
 
 /// A consumer. Dropping it ends its tasks without waiting; [`Consumer::close`] first commits and
@@ -263,7 +260,7 @@ impl Consumer {
         Ok(Consumer::start(settings, Cluster::connect(config, &client_id).await?))
     }
 
-    /// Starts the consumer's tasks. Inside [`Consumer::new`], each program would compile them again.
+    /// Starts the tasks. Separate from the async [`Consumer::new`], so that it is compiled once.
     #[inline(never)]
     fn start(settings: Settings, cluster: Cluster) -> Consumer {
         let (commits, queue) = mpsc::unbounded_channel();
@@ -380,7 +377,7 @@ impl Consumer {
     }
 
     /// Returns what a transactional producer needs to commit this consumer's offsets. Fails without
-    /// a group. A member that was thrown out gets its old generation until it has polled and joined
+    /// a group. A member that was fenced gets its old generation until it has polled and joined
     /// again, so that the coordinator refuses the offsets of partitions that it has lost.
     pub fn group_metadata(&self) -> Result<ConsumerGroupMetadata, ConsumerError> {
         let group_id = self.shared.settings.group_id.clone().ok_or(ConsumerError::NoGroup)?;

@@ -73,7 +73,7 @@ pub async fn fetch_committed(
     }
     let metadata = cluster.metadata();
     let id_of = |name: &str| metadata.topic(name).map(|topic| topic.id).unwrap_or_default();
-    // With the id, the coordinator leaves out an offset of a deleted topic that it still holds.
+    // Given the topic id, the coordinator omits stale offsets of a deleted topic.
     let by_id = prefers_ids && topics.keys().all(|name| !id_of(name).is_zero());
     let version = connection.version_up_to::<OffsetFetchRequest>(if by_id { i16::MAX } else { LAST_BY_NAME })?;
     // Before version 7 a broker cannot wait for the offsets of open transactions.
@@ -87,7 +87,7 @@ pub async fn fetch_committed(
         });
         let topics = Some(topics.collect());
         let mut asked = OffsetFetchRequestGroup { group_id: group.to_owned(), topics, ..Default::default() };
-        // With the member's epoch, a former coordinator refuses instead of telling old offsets.
+        // Given the member epoch, a stale coordinator fails instead of returning old offsets.
         if let Some((id, epoch)) = member().filter(|_| version >= FIRST_WITH_MEMBER) {
             (asked.member_id, asked.member_epoch) = (Some(id), epoch);
         }

@@ -1,10 +1,9 @@
-//! Reads partitions for a caller that chooses which of them it takes next, as Streams does by
-//! timestamp.
+//! A reader whose caller picks the partition to poll next, as Streams does by timestamp.
 //!
-//! It is a consumer without a group whose responses are taken whole. It differs in three rules of
-//! its driver: a partition that the caller leaves waiting does not hold up the others, the lag of a
-//! new partition is asked for without waiting, and a new partition interrupts a fetch that a broker
-//! holds back. So `fetch.max.wait.ms` can be long, and an idle reader costs almost nothing.
+//! It is a consumer without a group that returns whole responses. Its driver differs in three ways:
+//! a full partition buffer does not block other partitions, a new partition's lag is fetched with
+//! no wait, and a new partition interrupts a parked fetch. So `fetch.max.wait.ms` can be long, and
+//! an idle reader costs almost nothing.
 
 use std::time::Duration;
 
@@ -21,8 +20,8 @@ use crate::cluster::Cluster;
 use crate::config::ClientConfig;
 use crate::pool::Use;
 
-/// A partition is not fetched while its response waits, but soon the others are. After this time
-/// they may have records that were written later than some which the response lacks.
+/// The age at which a buffered response's lag is stale: the other partitions are fetched meanwhile,
+/// and may then have newer records than those missing from this response.
 const OUTDATED_AFTER: Duration = Duration::from_millis(50);
 /// A fetch that takes this much longer than `fetch.max.wait.ms` may never be answered.
 const OVERDUE_AFTER: Duration = Duration::from_secs(2);
@@ -31,11 +30,11 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 /// connections, because a broker answers the requests of one connection in turn.
 pub struct PartitionReader(Consumer);
 
-/// What a partition has for the caller.
+/// The result of polling one partition.
 pub enum Taken {
     Batches(Box<Batches>),
-    /// No response waits. `lag` is the number of offsets behind the last fetch, if that is known.
-    /// It is not known while fetches fail, nor after a response that has waited for the caller.
+    /// No response is buffered. `lag` is as of the last fetch. It is unknown while fetches fail,
+    /// and after a response that was buffered for long.
     Nothing {
         lag: Option<i64>,
     },
@@ -84,7 +83,7 @@ impl PartitionReader {
         let (end_offset, age) = (assigned.high_watermark, assigned.answered_at.map(|at| at.elapsed()));
         let lag = end_offset.map(|end| (end - assigned.fetch_offset).max(0));
         if fetched.is_some() && lag == Some(0) && age.is_none_or(|age| age > OUTDATED_AFTER) {
-            // The driver asks for a lag that it lacks without waiting.
+            // An unknown high watermark makes the driver fetch it with no wait.
             assigned.high_watermark = None;
         }
         drop(state);

@@ -1,5 +1,4 @@
-//! Fetches once from given offsets, without a session, positions or reading ahead. It is for a tool
-//! that jumps around in a topic, and decides by itself how much it reads of each partition.
+//! One-off fetches without sessions or prefetching, for tools that need random access to a topic.
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::BatchError;
@@ -19,10 +18,10 @@ use crate::pool::Use;
 
 /// The last version of Fetch that has a topic's name instead of its id.
 const LAST_BY_NAME: i16 = 12;
-/// A broker with the records on its disk answers at once. One with tiered storage needs the time.
+/// Only reads from tiered storage use this wait; local reads return at once.
 const MAX_WAIT_MS: i32 = 2000;
 
-/// A broker waits half a second for its bucket, whatever the request says.
+/// Each fetch waits 500 ms for remote storage, regardless of its `max_wait_ms`.
 const FETCHES_FOR_A_SLOW_BUCKET: usize = 20;
 
 /// What to read of a partition. The offset must be before the partition's end.
@@ -51,8 +50,7 @@ impl Peeked {
         self.0.skip_batch()
     }
 
-    /// Returns the offset after the records that were returned, and after the last record the end of
-    /// the last batch.
+    /// Returns the next offset to read; after the last record, the end of the last batch.
     pub fn position(&self) -> i64 {
         self.0.position().0
     }
@@ -87,8 +85,8 @@ pub fn peek<'a>(
     })
 }
 
-/// Sends a fetch of one topic by its name. Sends it again while the first partition has records at
-/// its offset and the broker returns none, as it does while they come from a slow bucket.
+/// Fetches one topic by name. Retries while the first partition has records at its offset but the
+/// broker returns none, which happens when remote storage is slow.
 pub async fn fetch_existing(cluster: &Cluster, connection: &Connection, request: &FetchRequest) -> Result<FetchResponse, ClientError> {
     let (version, mut left) = (connection.version_up_to::<FetchRequest>(LAST_BY_NAME)?, FETCHES_FOR_A_SLOW_BUCKET);
     let wanted = request.topics.first().and_then(|topic| topic.partitions.first());

@@ -1,4 +1,4 @@
-//! Places in a partition's log, and how to ask its leader for their offsets.
+//! Resolves seek targets (beginning, end, timestamp, tail) to offsets with ListOffsets.
 //!
 //! Source: `OffsetFetcher` (`resetPositionsAsync`), `ListOffsetsRequest`.
 
@@ -13,23 +13,22 @@ use super::Shared;
 use crate::error::ClientError;
 use crate::pool::Use;
 
-/// The timestamps that mean the two ends of a log.
+/// The ListOffsets sentinel timestamps for the log end and the log start.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// The place where a consumer starts to read.
+/// Where a consumer starts to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     Beginning,
     End,
-    /// The first record with this timestamp (in milliseconds) or a later one; the end if there is
-    /// none.
+    /// The first record at or after this timestamp (in milliseconds), or else the log end.
     Time(i64),
     /// This many offsets before the end, or the beginning if there are fewer.
     BeforeEnd(i64),
 }
 
-/// A place to look up in a partition whose leader has this epoch.
+/// A seek target to resolve, with the partition's current leader epoch.
 pub(super) struct Sought {
     pub(super) partition: TopicPartition,
     pub(super) leader_epoch: i32,
@@ -39,8 +38,7 @@ pub(super) struct Sought {
 /// For each partition its offset, or the reason why there is none.
 pub(super) type Found = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
 
-/// Asks a leader once for the offsets of places. Partitions that are not in the response are left
-/// out.
+/// Resolves seek targets at one leader, without retries. Omits partitions missing in the response.
 pub(super) async fn find(shared: &Shared, leader: i32, sought: &[Sought]) -> Result<Found, ClientError> {
     let first = sought.iter().map(|it| match it.place {
         Place::Beginning => (it, EARLIEST),
@@ -48,8 +46,7 @@ pub(super) async fn find(shared: &Shared, leader: i32, sought: &[Sought]) -> Res
         Place::Time(timestamp) => (it, timestamp.max(0)),
     });
     let mut found = list(shared, leader, first).await?;
-    // These places need a second request: for the beginning, or for the end if no record is that
-    // recent.
+    // A tail seek also needs the log start, and a timestamp without a match needs the log end.
     let mut second = Vec::new();
     for it in sought {
         match (it.place, found.get(&it.partition)) {

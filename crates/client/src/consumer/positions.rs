@@ -1,4 +1,4 @@
-//! The methods that set positions, return them and compare them with the log.
+//! The consumer's methods for seeking, pausing and looking up offsets.
 //!
 //! A seek returns at once. Each partition then finds its offset independently, so a partition
 //! without a leader does not delay the others.

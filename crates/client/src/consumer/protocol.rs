@@ -1,7 +1,6 @@
 //! The data that members of a classic group exchange in JoinGroup and SyncGroup.
 //!
-//! Invariant: data in a newer version than ours is read as our newest one, and invalid data is an
-//! error, never a panic.
+//! Invariant: newer versions are read as the latest known one, and invalid data never panics.
 //!
 //! Source: `ConsumerProtocol`, the schemas `ConsumerProtocolSubscription` and
 //! `ConsumerProtocolAssignment`.
@@ -38,7 +37,6 @@ fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
     topics
 }
 
-/// Encodes what a member sends when it joins.
 pub(super) fn write_subscription(member: &Member) -> Result<Bytes, EncodeError> {
     let owned = by_topic(&member.owned_partitions).into_iter().map(|(topic, partitions)| subscription::TopicPartition {
         topic: topic.to_owned(),
@@ -70,7 +68,6 @@ pub(super) fn read_subscription(id: String, group_instance_id: Option<String>, b
     })
 }
 
-/// Encodes what the leader sends to a member.
 pub(super) fn write_assignment(partitions: &[TopicPartition]) -> Result<Bytes, EncodeError> {
     let assigned = by_topic(partitions).into_iter().map(|(topic, partitions)| assignment::TopicPartition {
         topic: topic.to_owned(),

@@ -1,4 +1,4 @@
-//! The points at which the group's task waits for the caller, with both protocols.
+//! Synchronizes rebalances with the caller's polls, for both group protocols.
 //!
 //! Between two polls the caller works on records. So partitions are only revoked during a poll, and
 //! a member that has lost its partitions only joins again after one. If it joined earlier, the
@@ -23,7 +23,7 @@ use crate::group::Woken;
 impl State {
     pub(super) fn begin_poll(&mut self, has_hook: bool) {
         if std::mem::replace(&mut self.has_hook, has_hook) && !has_hook {
-            // This poll stands for a hook that does nothing.
+            // A poll without a hook acts as a no-op hook.
             while let Some(event) = self.next_for_hook() {
                 self.hook_succeeded(&event);
             }
@@ -134,7 +134,7 @@ impl State {
                 self.hand_over(partitions, Handover::Done, Handover::Untold);
                 self.permission = Permission::Granted(self.positions());
             }
-            // The partitions were lost while the hook ran, which it is told next.
+            // The partitions were lost while the hook ran. That is its next event.
             RebalanceEvent::Revoked(_) => {}
         }
     }
@@ -182,8 +182,7 @@ impl Shared {
         self.ready.notify_waiters();
     }
 
-    /// Removes this consumer from its generation and drops its partitions, because the group may
-    /// have given them away.
+    /// Leaves the generation and drops all partitions, which the group may have reassigned.
     pub(super) fn lose_partitions(&self) {
         let mut lost = Vec::new();
         {

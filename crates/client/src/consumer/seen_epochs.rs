@@ -38,7 +38,7 @@ impl SeenEpochs {
         if leader_epoch < 0 {
             return false;
         }
-        // The cached metadata never goes back, and the epochs of another topic begin again.
+        // Cached epochs never decrease, and a recreated topic restarts its epochs.
         if leader_epoch >= seen.epoch || (!seen.topic_id.is_zero() && seen.topic_id != topic_id) {
             self.forget(partition);
             return false;

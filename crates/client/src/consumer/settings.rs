@@ -40,7 +40,7 @@ impl OffsetReset {
         }
     }
 
-    /// Returns the place that this means now; `None` if the consumer must not choose one itself.
+    /// Returns the seek target at the current time; `None` if automatic resets are disabled.
     pub(super) fn place(self, clock: &dyn Clock) -> Option<Place> {
         match self {
             OffsetReset::Earliest => Some(Place::Beginning),
@@ -54,7 +54,6 @@ impl OffsetReset {
     }
 }
 
-/// The properties as typed values.
 pub(super) struct Settings {
     pub(super) group_id: Option<String>,
     pub(super) group_instance_id: Option<String>,

@@ -1,5 +1,4 @@
-//! The subscription, the assignment and the positions of a consumer: the state that its tasks and
-//! callers share under one lock.
+//! A consumer's subscription, assignment and positions, shared with its tasks under one lock.
 //!
 //! Invariants: all functions here are synchronous and do no I/O. An assignment, a seek and a reset
 //! give a partition a new `serial`, and a response to a request with an older one is dropped. A
@@ -23,7 +22,7 @@ use super::seen_epochs::SeenEpochs;
 use super::{ConsumerError, ConsumerRecord, OffsetAndMetadata};
 use crate::metadata::Metadata;
 
-/// How many responses of a partition may wait: the one that the caller is reading, and the next.
+/// The maximum number of buffered responses per partition: the one being read, and the next.
 pub(super) const MAX_WAITING: u32 = 2;
 
 /// How the partitions to read are chosen.
@@ -62,10 +61,9 @@ pub(super) enum Need {
     Committed,
     /// The offset that `auto.offset.reset` gives.
     Policy,
-    /// The offset of this place.
+    /// The offset of this seek target.
     Find(Place),
-    /// A check that the leader's log still contains the records that were read in another leader
-    /// epoch (KIP-320).
+    /// A log truncation check after a leader change (KIP-320).
     Validation,
     Nothing,
 }
@@ -73,7 +71,7 @@ pub(super) enum Need {
 /// What the caller's rebalance hook knows about a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Handover {
-    /// Nothing yet, or that the partition is revoked.
+    /// The hook has not been notified of the assignment, or has handled the revocation.
     Untold,
     /// The hook was called for the assignment and has not succeeded yet.
     Begun,
@@ -81,7 +79,6 @@ pub(super) enum Handover {
     Done,
 }
 
-/// The state of one assigned partition.
 #[derive(Debug)]
 pub(super) struct Assigned {
     pub(super) serial: u64,
@@ -89,7 +86,7 @@ pub(super) struct Assigned {
     /// The offset of the next record for the caller, and the leader epoch of the record before it.
     pub(super) offset: i64,
     pub(super) offset_epoch: Option<i32>,
-    /// The offset of the next record to fetch. It is ahead of `offset` by the records that wait.
+    /// The next offset to fetch. It is ahead of `offset` by the buffered records.
     pub(super) fetch_offset: i64,
     /// The leader epoch in which the position was last validated.
     pub(super) checked_epoch: Option<i32>,
@@ -97,8 +94,7 @@ pub(super) struct Assigned {
     pub(super) leader: Option<(i32, i32)>,
     pub(super) waiting: u32,
     pub(super) paused: bool,
-    /// Set while a rebalance revokes the partition: it is neither fetched nor returned to the
-    /// caller.
+    /// Set during revocation, when the partition is neither fetched nor returned by polls.
     pub(super) revoking: bool,
     pub(super) handover: Handover,
     /// Whether a caller has asked for the position, which is otherwise only looked up for reading.
@@ -111,10 +107,9 @@ pub(super) struct Assigned {
     /// When a fetch last confirmed or moved `high_watermark`; `None` if one has failed since.
     pub(super) answered_at: Option<Instant>,
     pub(super) log_start_offset: Option<i64>,
-    /// The topic that the position belongs to, or zero if it is unknown. The name may belong to
-    /// another topic by now.
+    /// The id of the position's topic, to detect a recreated topic. Zero if unknown.
     pub(super) topic_id: Uuid,
-    /// The replica from which the leader told this consumer to read, and until when.
+    /// The preferred read replica (KIP-392), and when that preference expires.
     pub(super) read_replica: Option<(i32, Instant)>,
 }
 
@@ -144,7 +139,6 @@ impl Assigned {
         }
     }
 
-    /// Returns the position, if there is one.
     pub(super) fn position(&self) -> Option<OffsetAndMetadata> {
         let known = matches!(self.need, Need::Nothing | Need::Validation);
         known.then(|| OffsetAndMetadata { offset: self.offset, leader_epoch: self.offset_epoch, metadata: String::new() })
@@ -227,7 +221,7 @@ pub(super) struct State {
     pub(super) has_hook: bool,
     /// The partitions whose loss the hook has yet to handle.
     pub(super) lost: Vec<TopicPartition>,
-    /// How far the hook is with the end of the last rebalance; `None` if nothing is left to tell.
+    /// The hook's progress on the last rebalance's `Assigned` event; `None` if none is pending.
     pub(super) rebalance_end: Option<Handover>,
     /// Whether a poll has run since the member lost its partitions or failed to join.
     pub(super) has_polled: bool,
@@ -237,13 +231,13 @@ pub(super) struct State {
     pub(super) must_leave: bool,
     pub(super) permission: Permission,
     pub(super) member: Member,
-    /// The member in the last generation that it completed. This stays when the member is thrown
-    /// out, so that the coordinator refuses its offsets; it accepts those without a generation.
+    /// The identity in the last completed generation. It is kept after fencing, so that the
+    /// coordinator rejects the member's commits; it would accept those without a generation.
     pub(super) last_member: Member,
     pub(super) next_auto_commit: Option<Instant>,
     /// Whether an automatic commit is in flight.
     pub(super) auto_committing: bool,
-    /// How often partitions were removed. Another member may have got them since.
+    /// Counts partition removals, after which another member may own the partitions.
     pub(super) losses: u64,
     pub(super) seen_epochs: SeenEpochs,
     /// Only in the leader of a classic group: the topics of all members.
@@ -300,14 +294,13 @@ impl State {
         self.drop_stale();
     }
 
-    /// Adds one partition to the assignment, without anything that was known about it.
+    /// Adds one partition to the assignment, discarding any previous state.
     pub(super) fn add(&mut self, partition: TopicPartition) {
         self.seen_epochs.forget(&partition);
         let assigned = Assigned::new(self.serial());
         self.assigned.insert(partition, assigned);
     }
 
-    /// Removes one partition from the assignment.
     pub(super) fn remove(&mut self, partition: &TopicPartition) {
         self.assigned.remove(partition);
         self.seen_epochs.forget(partition);
@@ -339,7 +332,7 @@ impl State {
                 assigned.topic_id = id;
                 assigned.leader = None;
             } else if assigned.waiting == 0 && assigned.leader.is_none_or(|(leader, _)| !metadata.brokers.contains_key(&leader)) {
-                // The waiting records are returned first.
+                // Buffered records are delivered first.
                 replaced.push(partition.clone());
             }
         }
@@ -358,8 +351,7 @@ impl State {
         is_assigned
     }
 
-    /// Removes a partition's position until `need` is met. Returns false if the partition is not
-    /// assigned.
+    /// Clears a partition's position until `need` is met. Returns false if it is not assigned.
     pub(super) fn look_for(&mut self, partition: &TopicPartition, need: Need) -> bool {
         self.restart(partition, need, -1, None)
     }
@@ -429,8 +421,7 @@ impl State {
         self.take_each(enough, |fetched| fetched.visit_batch(visit))
     }
 
-    /// Calls `step` on the waiting responses until it has taken `enough` records. `step` returns
-    /// how many it took.
+    /// Calls `step` on buffered responses until the record counts it returns reach `enough`.
     fn take_each(
         &mut self,
         enough: usize,
@@ -469,8 +460,7 @@ impl State {
             assigned.offset_epoch = epoch.or(assigned.offset_epoch);
             if failure.is_some() {
                 let (partition, epoch) = (fetched.partition.clone(), assigned.offset_epoch);
-                // The next poll fetches the corrupt batch again, and this repeats until the caller
-                // seeks past it.
+                // Every poll refetches the corrupt batch until the caller seeks past it.
                 self.seek(&partition, offset, epoch);
                 break;
             }
@@ -494,7 +484,6 @@ impl State {
         }
     }
 
-    /// Returns all known positions.
     pub(super) fn positions(&self) -> Positions {
         let known = self.assigned.iter().filter_map(|(partition, assigned)| {
             Some((partition.clone(), Position { offset: assigned.position()?, topic_id: assigned.topic_id }))

@@ -1,12 +1,11 @@
-//! The heartbeat loop of a group whose coordinator computes the assignments: a consumer group of
-//! KIP-848, a share group or a streams group.
+//! The heartbeat loop for groups with server-side assignment: consumer, share and streams groups.
 //!
 //! One request joins, reports the subscription, fetches the assignment and leaves. This file
 //! decides when to send it and what follows from an error. A [`HeartbeatProtocol`] fills the
 //! request and applies the response.
 //!
-//! Invariants: at most one heartbeat is in flight, apart from the one that leaves. After a failure
-//! the next one waits for the backoff, even if the member has news.
+//! Invariants: at most one heartbeat is in flight, apart from the leave request. After a failure
+//! the next one waits for the backoff, even if the member has changes to report.
 //!
 //! Source: `AbstractHeartbeatRequestManager`, `HeartbeatRequestState`; KIP-848, KIP-932.
 
@@ -31,30 +30,28 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 pub trait HeartbeatProtocol {
     type Request: Request<Response = Self::Response> + Send + Sync + 'static;
     type Response: Send + 'static;
-    /// What the member wants to read.
     type Subscription;
 
-    /// Whether the member takes turns while a heartbeat is in flight.
+    /// Whether [`HeartbeatProtocol::turn`] is called while a heartbeat is in flight.
     const WORKS_DURING_HEARTBEAT: bool;
-    /// Whether a fenced member joins again at once, instead of waiting outside first.
+    /// Whether a fenced member rejoins without calling [`HeartbeatProtocol::wait_outside`].
     const REJOINS_AT_ONCE: bool;
 
     /// Waits until the member may join, or has to leave.
     async fn wait_outside(&mut self) -> Woken;
 
-    /// Does the member's own work that is due, and returns whether it stays.
+    /// Runs one iteration of the member's own work, and returns whether it stays in the group.
     fn turn(&mut self) -> Turn<Self::Subscription>;
 
-    /// Returns the time of the next turn, if the member needs one that no event announces.
+    /// Returns when the next iteration is due, if the member needs a timer.
     fn next_turn(&self, now: Instant) -> Option<Instant>;
 
-    /// Waits for an event that needs a turn. The future may be dropped without losing one.
+    /// Waits for an event that needs another iteration. Cancel safe.
     async fn changed(&mut self);
 
     /// Returns the next heartbeat, and counts it as sent.
     fn heartbeat(&mut self, subscription: Self::Subscription) -> Self::Request;
 
-    /// Returns the heartbeat with which the member leaves.
     fn farewell(&self) -> Self::Request;
 
     /// Handles the response to a heartbeat. [`refused`] knows the common error codes.
@@ -75,14 +72,13 @@ pub trait HeartbeatProtocol {
     /// Drops the assignment and reports an error after which there are no more heartbeats.
     fn on_fatal(&mut self, error: ClientError);
 
-    /// Writes a debug line. Each kind of member has its own logger, which `tracing` has to know
-    /// where the line is written.
+    /// Logs at debug level. Implemented per member type, because `tracing` targets are static.
     fn debug(message: &str, error: Option<&ClientError>);
 }
 
-/// The result of a member's turn.
+/// The result of one iteration of a member's work.
 pub enum Turn<S> {
-    /// With news the next heartbeat does not wait for the interval.
+    /// Stay in the group. With `has_news`, send the next heartbeat immediately.
     Stay { subscription: S, has_news: bool },
     /// Send nothing until [`HeartbeatProtocol::wait_outside`] returns.
     Wait,
@@ -90,7 +86,6 @@ pub enum Turn<S> {
     Leave,
 }
 
-/// The meaning of a response to a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Heard {
     /// The next heartbeat is due after this time.
@@ -107,7 +102,7 @@ pub enum Heard {
 /// What the loop does after the member has dropped out.
 enum Next {
     Wait,
-    /// Stop, because the group does not take this member.
+    /// Stop, because the group has rejected this member permanently.
     End,
 }
 
@@ -129,7 +124,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
         Heartbeats { cluster, group_id, protocol, known: false, in_flight: JoinSet::new(), next_beat: Instant::now(), failures: 0 }
     }
 
-    /// Joins, stays a member and joins again. Returns when the group does not take this member.
+    /// Joins, heartbeats and rejoins. Returns after a fatal error.
     pub async fn work(&mut self) {
         loop {
             while self.protocol.wait_outside().await == Woken::Leave {
@@ -259,7 +254,7 @@ pub fn refused(code: ErrorCode, message: Option<String>, group_id: &str, not_sup
         ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => Heard::FindCoordinator,
         ErrorCode::CoordinatorLoadInProgress => Heard::Retry,
         ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => Heard::Fenced,
-        // It may be allowed any time.
+        // Not fatal, because access may be granted at any time.
         ErrorCode::TopicAuthorizationFailed => Heard::Trouble(ApiError::new(code, message).into()),
         ErrorCode::UnsupportedVersion => Heard::Fatal(ApiError::new(code, Some(not_supported.to_owned())).into()),
         ErrorCode::GroupAuthorizationFailed => {

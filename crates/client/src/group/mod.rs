@@ -1,4 +1,4 @@
-//! Membership in a group, whatever the members share.
+//! Group membership for any protocol type.
 //!
 //! In a [`classic`] group the members join and sync, and one of them computes the assignments. In
 //! the newer kinds of group the coordinator does that, and a member only sends a [`heartbeat`].
@@ -14,7 +14,7 @@ use crate::conn::Connection;
 use crate::error::ClientError;
 use crate::pool::Use;
 
-/// Why a member stops waiting outside its group.
+/// What a member must do after waiting to join.
 #[derive(PartialEq, Eq)]
 pub enum Woken {
     Join,

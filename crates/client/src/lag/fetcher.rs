@@ -22,10 +22,9 @@ const MAX_WAIT_MS: i32 = 500;
 /// Partitions to fetch, each with its topic.
 pub type PartitionFetches = Vec<(String, FetchPartition)>;
 
-/// The fetches that are in progress.
 pub type Fetches = JoinSet<Option<Vec<FetchableTopicResponse>>>;
 
-/// A client, or a broker, which reads the partitions that it leads from its own logs.
+/// The record source of a scan: a client, or a broker that reads its own leader partitions locally.
 pub trait Fetcher: Sync {
     /// Makes one attempt, and returns what has arrived by the deadline. Topics have their names.
     fn fetch(&self, wanted: PartitionFetches, isolation: IsolationLevel, deadline: Instant) -> BoxFuture<'_, Vec<FetchableTopicResponse>>;
@@ -53,7 +52,7 @@ pub async fn join_until(mut fetches: Fetches, deadline: Instant) -> Vec<Fetchabl
 
 impl Fetcher for Cluster {
     fn fetch(&self, wanted: PartitionFetches, isolation: IsolationLevel, deadline: Instant) -> BoxFuture<'_, Vec<FetchableTopicResponse>> {
-        // The metadata is current, because the caller has just listed the offsets of these partitions.
+        // The metadata is fresh, because the caller has just listed these partitions' offsets.
         let (metadata, mut by_leader) = (self.metadata(), BTreeMap::<i32, PartitionFetches>::new());
         for (topic, fetch) in wanted {
             if let Some((leader, _)) = metadata.leader(&TopicPartition::new(&topic, fetch.partition)) {

@@ -1,4 +1,4 @@
-//! A group's committed offset in one partition, and the figures that follow from it.
+//! A group's committed offset in one partition, and the lag derived from it.
 //!
 //! Brokers do not know a group's isolation level. A group counts as `read_committed` unless it has
 //! committed an offset beyond the last stable one.
@@ -12,7 +12,7 @@ const RETRY_TIME_HEADER: &str = "retry_topic-backoff-timestamp";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogOffsets {
     pub start: Option<i64>,
-    /// The last stable offset. Request it after `end`, or new records look like an open transaction.
+    /// The last stable offset. Request it after `end`, or new records look uncommitted.
     pub stable: Option<i64>,
     /// The high watermark.
     pub end: Option<i64>,
@@ -81,7 +81,7 @@ impl Position {
         };
     }
 
-    /// Returns what is next for a group that has read everything before [`Position::readable_end`].
+    /// Returns the next record for a group that has reached [`Position::readable_end`].
     pub(super) fn at_readable_end(&self, record: Option<UnreadRecord>) -> NextRecord {
         if self.readable_end() < self.log.end { NextRecord::Blocked(record) } else { NextRecord::Nothing }
     }
@@ -134,7 +134,7 @@ impl Position {
         }
     }
 
-    /// Returns the largest known [`Position::lag_ms`]. It is 0 only if that of all positions is.
+    /// Returns the largest known [`Position::lag_ms`]; 0 only if every position's lag is 0.
     pub fn max_lag_ms<'a>(positions: impl Iterator<Item = &'a Position> + Clone, now_ms: i64) -> Option<i64> {
         let mut ages = positions.map(|position| position.lag_ms(now_ms));
         ages.clone().max()?.filter(|ms| *ms > 0 || ages.all(|age| age.is_some()))

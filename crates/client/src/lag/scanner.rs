@@ -31,8 +31,7 @@ pub struct Scanner<'a> {
     fetcher: &'a dyn Fetcher,
     deadline: Instant,
     bytes_left: usize,
-    /// The topics that the user may not read. They are not requested again, because brokers log
-    /// every denial.
+    /// Topics without read permission. They are not retried, because brokers log every denial.
     pub denied: &'a mut BTreeSet<String>,
 }
 
@@ -93,7 +92,7 @@ impl<'a> Scanner<'a> {
 
     /// Looks up the next records that are still unknown, as far as the limits allow.
     pub async fn find_next_records(&mut self, positions: &mut Positions<'_>) {
-        // The first pass can find that a group is blocked, and the second reads the blocking record.
+        // The first pass detects blocked groups, and the second reads the blocking records.
         for isolation in [IsolationLevel::ReadCommitted, IsolationLevel::ReadUncommitted] {
             // For each partition: the offsets to search from, each with the indexes of its positions.
             let mut searches = BTreeMap::<TopicPartition, BTreeMap<i64, Vec<usize>>>::new();

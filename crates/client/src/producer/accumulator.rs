@@ -1,5 +1,4 @@
-//! Records that wait to be sent. Each partition has a queue of batches, and the last batch takes
-//! new records.
+//! Buffers unsent records in a queue of batches for each partition.
 //!
 //! This file only keeps state: it does no I/O and never waits. The [`super::Producer`] appends
 //! records and the [`super::sender`] takes batches out, both under one lock.
@@ -32,7 +31,6 @@ use crate::error::ClientError;
 use crate::metadata::{Metadata, TopicMetadata};
 use crate::retry::Backoff;
 
-/// The settings for collecting records.
 #[derive(Clone, Debug)]
 pub(super) struct Gathering {
     pub(super) batch_size: usize,
@@ -41,8 +39,7 @@ pub(super) struct Gathering {
     pub(super) compression_level: Option<i32>,
     pub(super) ignore_keys: bool,
     pub(super) adaptive: bool,
-    /// How long a broker may keep data waiting before records without a key avoid its partitions;
-    /// zero means for any time.
+    /// How long a broker may be unready before keyless records avoid it. Zero disables this.
     pub(super) availability_timeout: Duration,
     pub(super) round_robin: bool,
     /// The rack whose leaders get the records without a key.
@@ -58,8 +55,7 @@ pub(super) enum Appended {
         delivery: Delivery,
         wake_sender: bool,
     },
-    /// The record needs a new batch: the caller has to reserve this much of `buffer.memory` and try
-    /// again.
+    /// The record needs a new batch: reserve this much of `buffer.memory` and retry.
     NeedsMemory(usize),
     /// The accumulator does not know the topic, or not this partition of it.
     NeedsMetadata,
@@ -87,8 +83,7 @@ struct Topic {
 }
 
 impl Topic {
-    /// Returns whether the topic has metadata. Without it the topic takes no records until
-    /// [`Accumulator::learn`].
+    /// Returns whether the topic has metadata, without which it accepts no records.
     fn is_known(&self) -> bool {
         !self.metadata.partitions.is_empty()
     }
@@ -101,11 +96,11 @@ pub(super) struct Ready {
     pub(super) brokers: BTreeMap<i32, Vec<TopicPartition>>,
     /// Topics with batches for partitions without a leader.
     pub(super) unknown_leaders: BTreeSet<String>,
-    /// When the sender has to look again if nothing happens before.
+    /// The sender's next wake-up time.
     pub(super) next: Option<Instant>,
 }
 
-/// The conditions for taking batches out.
+/// The parameters of [`Accumulator::drain`].
 pub(super) struct Terms<'a> {
     pub(super) metadata: &'a Metadata,
     /// The size limit of a request in bytes; a single batch may be larger.
@@ -125,7 +120,7 @@ pub(super) struct Accumulator {
     next_batch_id: u64,
     random: Random,
     drain_start: HashMap<i32, usize>,
-    /// Since when each broker has kept data waiting.
+    /// Since when each broker has had data queued without being ready for it.
     waiting_since: HashMap<i32, Instant>,
     /// Set if the producer has a transactional id.
     pub(super) transactions: Option<Transactions>,
@@ -212,9 +207,8 @@ impl Accumulator {
         }
     }
 
-    /// Returns the topics in use, and those that have just left use because they got no record for
-    /// `max_idle`. The latter lose their metadata but keep their sequences, because leaders also
-    /// remember them.
+    /// Returns the active topics, and those that have just expired after `max_idle` without a
+    /// record. The latter lose their metadata but keep their sequences, as their leaders do.
     pub(super) fn topics_in_use(&mut self, now: Instant, max_idle: Duration) -> (Vec<String>, Vec<String>) {
         let (mut in_use, mut idle) = (Vec::new(), Vec::new());
         for (name, topic) in self.topics.iter_mut().filter(|(_, topic)| topic.is_known()) {
@@ -238,12 +232,11 @@ impl Accumulator {
         }
     }
 
-    /// Returns the known number of a topic's partitions.
     pub(super) fn partitions_of(&self, topic: &str) -> Option<usize> {
         self.topics.get(topic).map(|topic| topic.metadata.partitions.len())
     }
 
-    /// Returns the next partition in rotation, if the producer chooses partitions in that way.
+    /// Returns the next partition if the round-robin partitioner is configured.
     pub(super) fn in_turn(&mut self, topic: &str) -> Option<i32> {
         let topic = self.topics.get_mut(topic).filter(|topic| self.gathering.round_robin && !topic.metadata.partitions.is_empty())?;
         Some(topic.round_robin.partition(&topic.metadata))
@@ -425,7 +418,7 @@ impl Accumulator {
                 if !queue.sequences.may_send(first.id, producer) {
                     continue;
                 }
-                // The limit for each connection is not enough while a former leader has requests.
+                // The per-connection in-flight limit misses requests to a former leader.
                 if !queue.results.is_among_oldest(first.id, REMEMBERED_BATCHES) {
                     continue;
                 }
@@ -435,7 +428,7 @@ impl Accumulator {
                 let stamp = queue.sequences.send_again(batch.id);
                 let stamp = stamp.unwrap_or_else(|| queue.sequences.assign(batch.id, batch.record_count, producer));
                 if let Err(error) = batch.stamp(stamp) {
-                    tracing::error!(%error, "a batch cannot be stamped");
+                    tracing::error!(%error, "failed to write the producer id and sequence into a batch");
                 }
             }
             queue.in_flight += 1;
@@ -479,7 +472,7 @@ impl Accumulator {
         }
     }
 
-    /// Puts a batch back for another attempt, at the place of its sequence.
+    /// Requeues a batch for a retry, in sequence order.
     pub(super) fn requeue(&mut self, batch: Batch) {
         let Some(queue) = self.queue(&batch.topic_partition.clone()) else { return };
         let rank = |batch: &Batch| (queue.sequences.rank(batch.id), batch.order);
@@ -498,8 +491,7 @@ impl Accumulator {
             queue.sequences.split(whole, &counts);
             queue.results.split(whole, parts.iter().map(|part| part.id));
         }
-        // In reverse order, because a batch without a sequence is put before those with the same
-        // order.
+        // In reverse, because a batch without a sequence goes before those of equal `order`.
         for part in parts.into_iter().rev() {
             self.requeue(part);
         }
@@ -510,8 +502,7 @@ impl Accumulator {
         self.next_batch_id - 1
     }
 
-    /// Takes out the batches whose `timeout` is over. `next` is set to the time at which the next
-    /// one expires, if that is earlier.
+    /// Removes the batches older than `timeout`, and lowers `next` to the next expiry time.
     pub(super) fn expired(&mut self, now: Instant, timeout: Duration, next: &mut Option<Instant>) -> Vec<Batch> {
         let mut expired = Vec::new();
         for topic in self.topics.values_mut() {
@@ -529,7 +520,6 @@ impl Accumulator {
         expired
     }
 
-    /// Takes out all queued batches.
     pub(super) fn take_all(&mut self) -> Vec<Batch> {
         let queues = self.topics.values_mut().flat_map(|topic| topic.queues.values_mut());
         queues.flat_map(|queue| queue.batches.drain(..)).collect()
@@ -553,7 +543,7 @@ impl Accumulator {
         }
     }
 
-    /// Returns the partitions whose unknown results are settled now and that need a new epoch.
+    /// Resolves batches with unknown outcomes, and returns the partitions that need an epoch bump.
     pub(super) fn resolve_sequences(&mut self) -> Vec<TopicPartition> {
         let mut wanting = Vec::new();
         for (name, topic) in &mut self.topics {

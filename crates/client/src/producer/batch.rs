@@ -1,4 +1,4 @@
-//! A batch of records for one partition, and the result for which the senders of its records wait.
+//! A producer batch for one partition, and its shared delivery result.
 
 use std::sync::{Arc, OnceLock};
 
@@ -73,7 +73,7 @@ impl BatchResult {
         BatchResult { topic_partition, outcome: OnceLock::new(), done: Notify::new() }
     }
 
-    /// Sets the result. If there is one already, that one stays.
+    /// Sets the result, unless it is already set.
     pub(super) fn complete(&self, outcome: Outcome) {
         if self.outcome.set(outcome).is_ok() {
             self.done.notify_waiters();
@@ -88,8 +88,7 @@ impl BatchResult {
         loop {
             let done = self.done.notified();
             tokio::pin!(done);
-            // This has to come before the check, or a result that arrives between the check and the
-            // wait would be missed.
+            // Register before the check, to avoid a lost wake-up.
             done.as_mut().enable();
             if let Some(outcome) = self.outcome.get() {
                 return outcome;
@@ -167,7 +166,7 @@ enum Content {
 /// Records of one partition that are sent together.
 pub(super) struct Batch {
     pub(super) id: u64,
-    /// The place among the batches of its partition. The parts of a split batch have the same one.
+    /// The position in the partition's send order, shared by the parts of a split batch.
     pub(super) order: u64,
     pub(super) topic_partition: TopicPartition,
     pub(super) result: Arc<BatchResult>,
@@ -258,8 +257,7 @@ impl Batch {
         }
     }
 
-    /// Finishes and compresses the batch. The first call returns its sizes with and without
-    /// compression.
+    /// Finishes the batch. The first call returns its compressed and uncompressed sizes.
     pub(super) fn seal(&mut self) -> Result<Option<(usize, usize)>, BatchError> {
         self.closed = true;
         let Content::Open(builder) = &mut self.content else { return Ok(None) };
@@ -317,8 +315,7 @@ fn closed() -> Outcome {
     Outcome::Failed { error: ClientError::Closed("producer"), record_errors: Vec::new() }
 }
 
-/// Runs the caller's code. As in Kafka, a failure there is logged and the other records get their
-/// results.
+/// Runs a user callback and contains its panic, so that other records get their results.
 fn outlive(callback: impl FnOnce()) {
     if std::panic::catch_unwind(std::panic::AssertUnwindSafe(callback)).is_err() {
         tracing::error!("a producer's callback has panicked");

@@ -30,8 +30,7 @@ const OFFSET_COMMIT_BY_ID: i16 = 6;
 /// The value for a producer that has no id yet.
 const NOBODY: ProducerIdAndEpoch = ProducerIdAndEpoch { id: -1, epoch: -1 };
 
-/// Sends a job to its coordinator. Also returns whether that coordinator can raise epochs, if it is
-/// a transaction coordinator and could be reached.
+/// Sends a job. Also returns whether a transaction coordinator, if reached, supports epoch bumps.
 pub(super) async fn perform(cluster: &Cluster, job: &Job) -> (JobResponse, Option<bool>) {
     let (kind, key) = job.coordinator();
     let broker = match cluster.coordinator(kind, key).await {

@@ -80,7 +80,7 @@ struct Shared {
     /// Wakes the task.
     wake: Notify,
     gathering: Gathering,
-    /// The number of senders that wait for free memory.
+    /// The number of `send` calls that are blocked on `buffer.memory`.
     waiting: AtomicUsize,
     last_error: Mutex<Option<ClientError>>,
 }
@@ -233,14 +233,12 @@ impl Producer {
         self.offer(record, &mut Some(Callback::Tagged(tag))).await
     }
 
-    /// Sets the listener for tagged records that are not delivered. It applies to records that are
-    /// sent from now on.
+    /// Sets the listener for failed tagged records. It applies to later sends.
     pub fn set_failure_listener(&self, listener: Arc<FailureListener>) {
         self.shared.accumulator().listeners.failure = Some(listener);
     }
 
-    /// Sets the listener for tagged records that are delivered. It applies to records that are sent
-    /// from now on.
+    /// Sets the listener for delivered tagged records. It applies to later sends.
     pub fn set_delivery_listener(&self, listener: Arc<DeliveryListener>) {
         self.shared.accumulator().listeners.delivery = Some(listener);
     }
@@ -308,7 +306,7 @@ impl Producer {
     }
 
     async fn allocate(&self, bytes: usize, deadline: Instant) -> Result<OwnedSemaphorePermit, ClientError> {
-        // More than the whole memory would never become free.
+        // A request for more than `buffer.memory` would block forever.
         let permits = u32::try_from(bytes.min(self.buffer_memory)).unwrap_or(u32::MAX);
         if let Ok(permit) = Arc::clone(&self.memory).try_acquire_many_owned(permits) {
             return Ok(permit);
@@ -425,8 +423,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Begins a transaction. All records belong to it that are sent until it is committed or
-    /// aborted.
+    /// Begins a transaction, which includes all records sent until it is committed or aborted.
     pub fn begin_transaction(&self) -> Result<(), ClientError> {
         self.transactions(Transactions::begin)
     }
@@ -547,7 +544,7 @@ impl Drop for Closing<'_> {
     }
 }
 
-/// Counts one sender that waits for free memory, until it stops waiting or its future is dropped.
+/// Counts a `send` call as blocked on memory until this guard is dropped.
 struct Waiting<'a>(&'a Shared);
 
 impl Waiting<'_> {

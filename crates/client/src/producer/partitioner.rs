@@ -105,9 +105,8 @@ impl Sticky {
         }
     }
 
-    /// Counts bytes that went to the current partition. Leaves that partition after `sticky_bytes`
-    /// if `may_switch` is set, which means that no half-full batch has to be finished first. Leaves
-    /// it after twice as many bytes in any case.
+    /// Counts bytes for the current partition. Switches after `sticky_bytes` if `may_switch` is set
+    /// (no batch is partly filled), and always after twice as many.
     pub(super) fn produced(&mut self, bytes: usize, sticky_bytes: usize, may_switch: bool) {
         let sticky_bytes = sticky_bytes.max(1);
         self.produced_bytes += bytes;
@@ -116,9 +115,8 @@ impl Sticky {
         }
     }
 
-    /// Sets how many batches wait for each partition that may be chosen. These are fewer than `all`
-    /// partitions if some have no leader, or one that keeps data waiting. With `None` all
-    /// partitions have the same probability.
+    /// Sets the queue length of each available partition; those without a ready leader count only
+    /// in `all`. With `None` all partitions are equally likely.
     pub(super) fn set_load(&mut self, queues: Option<&[(i32, usize)]>, all: usize) {
         self.load = queues.and_then(|queues| {
             let near: Vec<_> = queues.iter().copied().filter(|(partition, _)| self.in_rack.binary_search(partition).is_ok()).collect();
@@ -177,8 +175,7 @@ mod tests {
         }
     }
 
-    /// The values are results of Kafka's `Utils.murmur2`, with the remainders by 3 and 7 of their
-    /// non-negative form.
+    /// The expected values are from Kafka's `Utils.murmur2`, with partitions out of 3 and 7.
     #[test]
     fn hashes_are_javas() {
         let golden = [

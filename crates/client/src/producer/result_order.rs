@@ -1,7 +1,7 @@
 //! Keeps the results of one partition's batches in the order of its records.
 //!
-//! A younger batch can finish first: while an older one is sent again, or waits for a former leader.
-//! Its result then waits here, so that no caller takes it for proof that all before it are stored.
+//! A later batch can finish while an earlier one is retried or waits for a former leader. Its
+//! result is held here, because callers may assume that all earlier records are stored.
 
 use std::collections::VecDeque;
 

@@ -1,5 +1,4 @@
-//! The sequence numbers of one partition's batches. With them a leader distinguishes a retry from a
-//! new batch.
+//! Per-partition sequence numbers of the idempotent producer, by which leaders detect duplicates.
 //!
 //! Invariants: batches in flight are in the order of their sequences, without gaps. Sequences are
 //! assigned under one producer id and epoch at a time. A new epoch starts at 0 when no batch of the
@@ -16,14 +15,13 @@ use ottla_wire::protocol::error_code::ErrorCode;
 /// How many batches of a producer a leader remembers in order to recognise duplicates.
 pub(super) const REMEMBERED_BATCHES: usize = 5;
 
-/// The identity of a producer for brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProducerIdAndEpoch {
     pub(super) id: i64,
     pub(super) epoch: i16,
 }
 
-/// The identity and the sequence that are written into a batch.
+/// The producer id, epoch and base sequence in a batch's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stamp {
     pub(super) producer: ProducerIdAndEpoch,
@@ -43,14 +41,13 @@ struct InFlight {
     topic_id: Uuid,
 }
 
-/// What to do with a batch that a broker refused.
+/// What to do with a batch that a broker rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Retry,
     /// Retry in a new epoch, with all sequences of the partition from 0.
     RetryWithNewEpoch,
-    /// Retry in the same epoch, with all sequences of the partition from 0, because its leader no
-    /// longer knows the producer.
+    /// Retry in the same epoch from sequence 0, because the leader no longer knows the producer.
     RetryFromZero,
     /// Fail with an unknown result, because an earlier attempt can still be stored.
     Abandon,
@@ -66,11 +63,11 @@ pub(super) struct Sequences {
     in_flight: Vec<InFlight>,
     /// The sequence after a batch that was given up, and that the broker may or may not have.
     unresolved: Option<i32>,
-    /// Whether a late request can still store such a batch.
+    /// Whether a delayed request could still append the abandoned batch.
     gap_may_close: bool,
-    /// The topic that has the partition's name now, or zero if brokers do not tell.
+    /// The current id of the partition's topic, or zero if brokers do not report it.
     topic_id: Uuid,
-    /// The topic that has acknowledged a batch last.
+    /// The topic id of the last acknowledged batch.
     last_acked_topic_id: Uuid,
 }
 
@@ -100,13 +97,11 @@ impl Sequences {
         self.topic_id = topic_id;
     }
 
-    /// Returns the stamp of a batch, if it has one.
     pub(super) fn stamp(&self, batch: u64) -> Option<Stamp> {
         self.position(batch).map(|at| self.in_flight[at].stamp)
     }
 
-    /// As [`Sequences::stamp`], for a batch that is being sent. Its next response is about this
-    /// stamp.
+    /// As [`Sequences::stamp`], and records that the batch is being sent with this stamp.
     pub(super) fn send_again(&mut self, batch: u64) -> Option<Stamp> {
         let it = self.in_flight.iter_mut().find(|it| it.batch == batch)?;
         (it.reset, it.topic_id) = (false, self.topic_id);
@@ -132,8 +127,7 @@ impl Sequences {
         }
     }
 
-    /// Assigns the next sequence to a batch, for which [`Sequences::may_send`] must have returned
-    /// true.
+    /// Assigns the next sequence to a batch that [`Sequences::may_send`] has allowed.
     pub(super) fn assign(&mut self, batch: u64, count: i32, current: ProducerIdAndEpoch) -> Stamp {
         if self.producer != Some(current) {
             self.start_at_zero(current);
@@ -201,8 +195,7 @@ impl Sequences {
         }
     }
 
-    /// Settles a batch with an unknown result after nothing is in flight any more. Returns true if
-    /// a new epoch is needed.
+    /// Resolves an unknown outcome once nothing is in flight. Returns whether to bump the epoch.
     pub(super) fn resolve(&mut self) -> bool {
         if self.unresolved.is_none() || !self.in_flight.is_empty() {
             return false;
@@ -225,8 +218,7 @@ impl Sequences {
         match code {
             // An older batch may be stored, and only its own response can tell.
             ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber if at > 0 => Verdict::Retry,
-            // The broker did not know the start of its log, so another attempt will get a better
-            // response.
+            // The broker did not know its log start offset; a retry will report it.
             ErrorCode::UnknownProducerId if log_start_offset == -1 || it.reset => Verdict::Retry,
             // All of the producer's records have been deleted.
             ErrorCode::UnknownProducerId if transactional && self.last_acked_offset < log_start_offset => Verdict::RetryFromZero,

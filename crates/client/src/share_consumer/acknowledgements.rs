@@ -1,7 +1,6 @@
-//! What became of the records of one partition, by offset, and how a request says so.
+//! One partition's pending share acknowledgements, and their encoding as request batches.
 //!
-//! Invariant: neighbours of one type are kept as one stretch, so that no range a broker names takes
-//! more memory than a single record.
+//! Invariant: adjacent offsets of one type are merged, so any range takes constant memory.
 //! Source: `Acknowledgements`, `AcknowledgeType`.
 
 use std::collections::BTreeMap;
@@ -19,10 +18,9 @@ pub enum AcknowledgeType {
     Renew = 4,
 }
 
-/// An offset at which there is no record for a consumer: one that compaction removed, or a
-/// transaction's marker.
+/// The type for an offset without a record: compacted away, or a transaction marker.
 const GAP: i8 = 0;
-/// A stretch of this length is worth a batch of its own; shorter ones are listed offset by offset.
+/// A range of this length gets its own batch; shorter ones are listed offset by offset.
 const LONG: i64 = 10;
 
 /// A batch of a request: one type for all its offsets, or one for each.
@@ -33,10 +31,9 @@ pub(super) struct Batch {
     pub(super) types: Vec<i8>,
 }
 
-/// Acknowledgements by offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Acknowledgements {
-    /// By the first offset of each stretch: its last one and its type.
+    /// Maps each range's first offset to its last offset and type.
     stretches: BTreeMap<i64, (i64, i8)>,
 }
 
@@ -73,14 +70,14 @@ impl Acknowledgements {
         }
     }
 
-    /// Adds the acknowledgements of another, which win where both know an offset.
+    /// Merges in `other`, which takes precedence where both have an offset.
     pub(super) fn merge(&mut self, other: &Acknowledgements) {
         for (first, (last, acknowledge_type)) in &other.stretches {
             self.set(*first, *last, *acknowledge_type);
         }
     }
 
-    /// The stretches of records whose locks are to be renewed, as first and last offsets.
+    /// Returns the inclusive offset ranges whose locks are to be renewed.
     pub(super) fn renewals(&self) -> Vec<(i64, i64)> {
         self.stretches_of(|it| it == AcknowledgeType::Renew as i8)
     }
@@ -89,7 +86,7 @@ impl Acknowledgements {
         self.stretches.iter().filter(|(_, (_, it))| matches(*it)).map(|(first, (last, _))| (*first, *last)).collect()
     }
 
-    /// The stretches of records, without gaps, as first and last offsets.
+    /// Returns the inclusive offset ranges of records, excluding gaps.
     pub(super) fn records(&self) -> Vec<(i64, i64)> {
         self.stretches_of(|it| it != GAP)
     }

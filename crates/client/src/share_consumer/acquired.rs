@@ -1,5 +1,4 @@
-//! What a ShareFetch answer brings of one partition: the records of its batches that are this
-//! consumer's, and those only.
+//! Iterates over the records that a ShareFetch response acquired in one partition.
 //!
 //! A broker sends whole batches and says which offsets in them it has acquired for this consumer.
 //! An acquired offset without a record is a gap, which is acknowledged too, because the partition's
@@ -20,15 +19,14 @@ use crate::consumer::fetched::Fetched;
 pub(super) struct Acquired {
     pub(super) origin: Origin,
     fetched: Fetched,
-    /// First and last offset and delivery count, in order and apart from each other.
+    /// Sorted, disjoint ranges: first offset, last offset and delivery count.
     ranges: VecDeque<(i64, i64, i16)>,
-    /// A record beyond what has been taken.
+    /// The look-ahead record.
     next: Option<ConsumerRecord>,
     /// An item that was taken and given back.
     again: Option<Item>,
 }
 
-/// An acquired item.
 #[derive(Debug)]
 pub(super) enum Item {
     Record(ShareRecord),

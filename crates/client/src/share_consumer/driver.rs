@@ -1,10 +1,9 @@
 //! The task that fetches and acknowledges.
 //!
-//! A poll that found nothing makes it fetch from every broker that leads an assigned partition,
-//! until one of them has records. What was acknowledged meanwhile travels with the fetch, or in a
-//! request of its own when there is nothing to fetch.
+//! After an empty poll it fetches from each assigned partition's leader until one has records.
+//! Acknowledgements are piggybacked on a fetch, or sent alone if there is nothing to fetch.
 //!
-//! Invariant: one request at a time for each broker, because a session counts them.
+//! Invariant: one request at a time per broker, because each advances the session epoch.
 //! Source: `ShareConsumeRequestManager`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -35,7 +34,6 @@ use crate::retry::{Recovery, recovery};
 
 const NOT_ANSWERED: &str = "Acknowledgement not successful due to invalid response from broker";
 
-/// The result of a job.
 enum Outcome {
     Metadata(Result<MetadataResponse, ClientError>),
     Fetched { node: i32, session: Session, sent: Vec<Outgoing>, result: Result<ShareFetchResponse, ClientError> },
@@ -46,11 +44,11 @@ struct Driver {
     shared: Arc<Shared>,
     jobs: JoinSet<Outcome>,
     busy: HashSet<i32>,
-    /// By broker, of those that are not busy.
+    /// The share sessions of brokers without a request in flight.
     sessions: HashMap<i32, Session>,
     /// Brokers that failed: how often in a row, and when to try again.
     failures: HashMap<i32, (u32, Instant)>,
-    /// With a limit of records one broker is asked at a time: the last one that was.
+    /// The broker last fetched from. In `record_limit` mode, brokers are fetched one at a time.
     last_fetched: i32,
     metadata_asked: bool,
     metadata_failures: u32,
@@ -155,7 +153,7 @@ impl Driver {
                 }
             }
             let acknowledgements = merged(&sent);
-            // A renewal cannot travel with a fetch that waits for records.
+            // A lock renewal cannot be piggybacked on a fetch that waits for records.
             let renews = acknowledgements.values().any(|it| !it.renewals().is_empty());
             let partitions = readable.remove(&node).filter(|_| !renews);
             if partitions.is_none() && sent.is_empty() {
@@ -348,7 +346,7 @@ impl Driver {
     ) -> Result<Option<Acquired>, ShareConsumerError> {
         let code = ErrorCode::from_code(data.error_code);
         if code.is_error() {
-            tracing::debug!(partition = %partition.topic_partition, error = code.name(), "a share fetch was refused");
+            tracing::debug!(partition = %partition.topic_partition, error = code.name(), "the broker rejected a share fetch");
             self.moved(&partition, code, &data.current_leader.into());
             self.back_off(node);
             return match recovery(code) {
@@ -431,8 +429,7 @@ impl Driver {
         }
     }
 
-    /// Sends what is acknowledged and ends the sessions, by which the brokers give the rest of what
-    /// was acquired to others.
+    /// Sends pending acknowledgements and closes the sessions, which releases all other records.
     async fn end_sessions(&mut self) {
         while let Some(done) = self.jobs.join_next().await {
             if let Ok(outcome) = done {
@@ -459,7 +456,7 @@ impl Driver {
                 self.finish(outcome);
             }
         }
-        // Nobody retries them.
+        // The remaining acknowledgements will not be retried.
         let outgoing = std::mem::take(&mut self.shared.state().outgoing);
         for lost in outgoing.into_values() {
             self.settle_all(lost, &ErrorCode::RequestTimedOut.into());
@@ -467,7 +464,7 @@ impl Driver {
     }
 }
 
-/// A leader and its epoch, as both kinds of answers name them.
+/// A leader's id and epoch from a ShareFetch or ShareAcknowledge response.
 struct Leader(i32, i32);
 
 impl From<LeaderIdAndEpoch> for Leader {

@@ -16,7 +16,7 @@ pub enum ShareConsumerError {
     /// are acknowledged otherwise before.
     #[error("the record at offset {offset} of {partition} cannot be read: {error}")]
     Corrupt { partition: TopicPartition, offset: i64, error: BatchError },
-    /// The call does not fit what the consumer is doing; nothing has changed.
+    /// The call is not allowed in the consumer's current state, and had no effect.
     #[error("{0}")]
     InvalidState(&'static str),
 }

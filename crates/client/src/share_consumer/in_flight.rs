@@ -9,7 +9,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use super::acknowledgements::{AcknowledgeType, Acknowledgements};
 use super::{ShareRecord, TopicIdPartition};
 
-/// Where records came from: only the broker that acquired them takes their acknowledgements.
+/// A partition and the broker that acquired its records, which must get their acknowledgements.
 pub(super) type Origin = (TopicIdPartition, i32);
 
 #[derive(Default)]
@@ -17,7 +17,7 @@ pub(super) struct InFlight {
     batches: BTreeMap<Origin, Batch>,
 }
 
-/// The records in flight of one origin.
+/// The in-flight records of one partition from one broker.
 #[derive(Default)]
 pub(super) struct Batch {
     records: BTreeMap<i64, Delivered>,
@@ -47,7 +47,7 @@ impl Batch {
         self.acknowledgements.add_gap(first, last);
     }
 
-    /// Rejects records that cannot be read, until the caller says something else.
+    /// Marks corrupt records as rejected, unless the caller acknowledges them differently.
     pub(super) fn add_broken(&mut self, first: i64, last: i64) {
         self.acknowledgements.add(first, last, AcknowledgeType::Reject);
         self.broken.push((first, last));
@@ -55,7 +55,6 @@ impl Batch {
 }
 
 impl InFlight {
-    /// Returns the records in flight of one origin, to add to them.
     pub(super) fn batch(&mut self, origin: &Origin) -> &mut Batch {
         self.batches.entry(origin.clone()).or_default()
     }
@@ -116,8 +115,7 @@ impl InFlight {
         taken
     }
 
-    /// Handles the outcome of sent acknowledgements: records with a renewed lock will be delivered
-    /// again.
+    /// Handles an acknowledgement result. Records whose locks were renewed are redelivered.
     pub(super) fn settled(&mut self, origin: &Origin, acknowledgements: &Acknowledgements, succeeded: bool) {
         let Some(batch) = self.batches.get_mut(origin) else { return };
         for (first, last) in acknowledgements.renewals() {
@@ -130,8 +128,7 @@ impl InFlight {
         }
     }
 
-    /// Returns whether records wait for a renewal or to be delivered after one. They come before
-    /// any others.
+    /// Returns whether records await a lock renewal or redelivery. They precede all others.
     pub(super) fn has_renewals(&self) -> bool {
         self.batches.values().any(|batch| !batch.renewing.is_empty() || !batch.renewed.is_empty())
     }

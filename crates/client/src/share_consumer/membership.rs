@@ -23,13 +23,12 @@ use crate::group::heartbeat::{Heard, HeartbeatProtocol, Heartbeats, Turn, refuse
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 
-/// The coordinator assigns partitions shortly after a member joins. A member without partitions
-/// therefore sends its heartbeats this often for the first `SETTLES_WITHIN`, because the regular
-/// interval is several seconds.
+/// The heartbeat interval of a member without partitions for `SETTLES_WITHIN` after joining. The
+/// assignment follows shortly after the join, but the regular interval is several seconds.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(250);
 const SETTLES_WITHIN: Duration = Duration::from_secs(5);
 
-/// Kafka's words, which say what to do.
+/// Kafka's error message for a cluster without share groups.
 const NOT_SUPPORTED: &str =
     "The cluster does not support the share group protocol. To use share groups, the cluster must have the share group protocol enabled.";
 
@@ -38,13 +37,12 @@ struct Membership {
     epoch: i32,
     /// The subscription in the last heartbeat; `None` if the coordinator may not know it.
     told: Option<BTreeSet<String>>,
-    /// `None` until the coordinator has said something.
+    /// `None` until the coordinator has sent an assignment.
     assigned: Option<Assignment>,
-    /// The time at which the member joined.
     joined_at: Instant,
     /// The last poll before the member dropped out.
     seen_poll: Option<Instant>,
-    /// When the member leaves unless there is another poll, as of the last turn.
+    /// When `max.poll.interval.ms` expires, as of the last loop iteration.
     idle_at: Option<Instant>,
 }
 
@@ -155,7 +153,7 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn unanswered(&mut self, error: ClientError) -> ClientError {
-        // Whether it arrived, and what is left of it there, is not known.
+        // The coordinator may not have the subscription, so resend it.
         self.told = None;
         match error.is_unsupported_version() {
             true => ApiError::new(ErrorCode::UnsupportedVersion, Some(NOT_SUPPORTED.to_owned())).into(),
@@ -173,7 +171,7 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn on_fenced(&mut self) {
-        tracing::info!("the group no longer knows this member: it joins again");
+        tracing::info!("this member was fenced; rejoining the group");
         self.on_lost();
     }
 

@@ -68,7 +68,7 @@ struct TopicIdPartition {
 }
 
 impl TopicIdPartition {
-    /// As answers name it.
+    /// Returns the topic id and partition index, as responses identify it.
     fn key(&self) -> (Uuid, i32) {
         (self.topic_id, self.topic_partition.partition)
     }
@@ -106,8 +106,7 @@ impl Shared {
         self.state.lock()
     }
 
-    /// Stores an error for the next poll to return. An error that repeats before the next poll is
-    /// stored once.
+    /// Stores an error for the next poll, unless the same error is already pending.
     fn fail(&self, error: ShareConsumerError) {
         {
             let mut state = self.state();
@@ -179,8 +178,7 @@ impl ShareConsumer {
         Ok(ShareConsumer::start(settings, cluster))
     }
 
-    /// Starts the consumer's tasks. Inside [`ShareConsumer::new`], each program would compile them
-    /// again.
+    /// Starts the tasks. Separate from the async `new`, so that it is compiled only once.
     #[inline(never)]
     fn start(settings: Settings, cluster: Cluster) -> ShareConsumer {
         let shared = Arc::new(Shared {
@@ -259,8 +257,7 @@ impl ShareConsumer {
                 if let Some(error) = state.errors.pop_front() {
                     return Err(error);
                 }
-                // What was handed out before comes first: its acknowledgements must not mix with
-                // those of what comes now.
+                // Queue the previous poll's acknowledgements first, to keep them separate.
                 state.send_acknowledged(self.deadline(), None);
                 let has_renewals = state.in_flight.has_renewals();
                 let records = if has_renewals { state.in_flight.take_renewed() } else { state.take(max, settings.is_explicit)? };
@@ -269,7 +266,7 @@ impl ShareConsumer {
                     self.shared.wake.notify_one();
                     return Ok(records);
                 }
-                // Nothing but gaps may have been found.
+                // The fetch may have contained only gaps, which are acknowledged too.
                 state.send_acknowledged(self.deadline(), None);
                 state.wants_records = !has_renewals;
             }
@@ -297,8 +294,7 @@ impl ShareConsumer {
         self.acknowledge_offset(&partition, record.record.offset, acknowledge_type)
     }
 
-    /// Does the same as [`ShareConsumer::acknowledge`] by offset, so that it also works for a
-    /// record that could not be read.
+    /// As [`ShareConsumer::acknowledge`], but by offset, so it also works for a corrupt record.
     pub fn acknowledge_offset(
         &self,
         partition: &TopicPartition,
@@ -368,7 +364,7 @@ impl ShareConsumer {
             self.shared.phase.send_replace(phase);
             if timeout_at(deadline, &mut task).await.is_err() {
                 task.abort();
-                tracing::warn!("the share consumer was closed before its brokers knew");
+                tracing::warn!("the share consumer closed before it could notify its brokers");
             }
         }
         self.shared.cluster.close();

@@ -1,9 +1,7 @@
-//! A share session: what one broker remembers of what this consumer reads from it, so that requests
-//! only name what changes.
+//! The client side of a share session, which lets requests list only changed partitions.
 //!
-//! Invariant: requests of a session follow each other, each with the next epoch. A request whose
-//! answer does not come, or that says that the broker has lost count, is followed by a new session;
-//! the broker then gives what was acquired in the old one to others.
+//! Invariant: each request has the next session epoch. After a lost response or a session error a
+//! new session begins, and the broker releases the records acquired in the old one.
 //! Source: `ShareSessionHandler`, `ShareRequestMetadata`; KIP-932.
 
 use std::collections::BTreeSet;
@@ -35,8 +33,7 @@ impl Session {
         self.epoch
     }
 
-    /// Returns whether the next request begins a session. Such a request cannot acknowledge
-    /// anything.
+    /// Returns whether the next request opens a session, and so cannot carry acknowledgements.
     pub(super) fn is_new(&self) -> bool {
         self.epoch == INITIAL_EPOCH
     }
@@ -67,7 +64,7 @@ impl Session {
         };
     }
 
-    /// No answer came, or the connection is gone, and the session with it.
+    /// Resets the session after a missing response or a disconnect.
     pub(super) fn lost(&mut self) {
         self.epoch = INITIAL_EPOCH;
     }

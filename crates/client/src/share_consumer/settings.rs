@@ -11,7 +11,7 @@ use crate::config::{ClientConfig, ConfigError};
 pub(super) struct Settings {
     pub(super) group_id: String,
     pub(super) client_rack: Option<String>,
-    /// `share.acknowledgement.mode=explicit`: callers say what became of each record.
+    /// `share.acknowledgement.mode=explicit`: the caller acknowledges each record.
     pub(super) is_explicit: bool,
     /// `share.acquire.mode=record_limit`: no more than `max.poll.records` are acquired at once.
     pub(super) has_record_limit: bool,

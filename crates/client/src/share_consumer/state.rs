@@ -20,7 +20,7 @@ pub(super) type Assignment = BTreeMap<Uuid, BTreeSet<i32>>;
 /// The outcome of one partition's acknowledgements.
 pub(super) type Settled = (TopicPartition, Result<(), ClientError>);
 
-/// Acknowledgements on their way to the broker that they are for.
+/// Acknowledgements that are queued for a broker or in flight.
 pub(super) struct Outgoing {
     pub(super) origin: Origin,
     pub(super) acknowledgements: Acknowledgements,
@@ -43,7 +43,7 @@ pub(super) struct State {
     pub(super) in_flight: InFlight,
     /// By broker.
     pub(super) outgoing: BTreeMap<i32, Vec<Outgoing>>,
-    /// How long acquired records are this consumer's, as brokers last said.
+    /// The record lock duration that a broker last reported.
     pub(super) acquisition_lock_timeout: Option<Duration>,
     pub(super) errors: VecDeque<ShareConsumerError>,
 }
@@ -62,7 +62,7 @@ impl State {
                         records.push(record);
                     }
                     Some(Item::Gap(first, last)) => batch.add_gap(first, last),
-                    // What could be read comes first.
+                    // Return the valid records before the error.
                     Some(item @ Item::Broken(..)) if !records.is_empty() => {
                         acquired.put_back(item);
                         return Ok(records);

@@ -1,5 +1,5 @@
-//! Where the keys for S3 come from. The first source that is set up is the only one, so a failure
-//! never leads to another identity.
+//! AWS credential sources. Only the first configured one is used, so a failure never falls back to
+//! another identity.
 
 use std::net::IpAddr;
 
@@ -36,7 +36,7 @@ enum Source {
 }
 
 impl AwsLogin {
-    /// Without keys, the variables, the web identity or the profile of the process count.
+    /// Without `keys`, uses the process's environment variables, web identity or profile.
     pub fn new(keys: Option<AwsCredentials>) -> AwsLogin {
         AwsLogin::of(keys.map_or_else(|| Source::Process(Box::new(ServerCredentials::usual())), Source::Keys))
     }
@@ -137,7 +137,7 @@ fn is_agent(url: &str) -> bool {
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// It speaks only IMDSv2.
+/// Fetches the instance role's credentials. Only IMDSv2 is supported.
 async fn of_instance(named: Option<String>) -> Result<AwsCredentials, String> {
     if named.is_none() && variable("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return Err("AWS_EC2_METADATA_DISABLED is true".to_owned());

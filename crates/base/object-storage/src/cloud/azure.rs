@@ -1,4 +1,4 @@
-//! The settings and the logins of Azure Blob Storage.
+//! Azure Blob Storage settings and authentication.
 
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
     Cloud::new(format!("az://{container}"), api.build(), transport, part_bytes)
 }
 
-/// A variable gives a login only if no setting does.
+/// Adds environment variables. Their credentials apply only if no setting has any.
 fn add_variables(settings: &mut Settings) -> Result<()> {
     let logins = [
         (CONNECTION_STRING, "AZURE_STORAGE_CONNECTION_STRING"),
@@ -181,7 +181,7 @@ impl Dialect for Azure {
                 let now_ms = crate::now_ms();
                 let token = self.token.get(now_ms, Box::pin(self.fetch(issuer, now_ms))).await;
                 let token = token.map_err(|problem| denied(format!("cannot get a token: {problem}; check {}", self.login())))?;
-                // The signer panics on what a header cannot hold.
+                // The signer panics on invalid header characters.
                 header_value("authorization", &token)?;
                 bearer = AzureCredential::BearerToken(token);
                 &bearer

@@ -1,4 +1,4 @@
-//! The settings and the logins of Google Cloud Storage, which is reached through its XML API.
+//! Google Cloud Storage settings and authentication, for its XML API.
 
 use std::sync::Arc;
 
@@ -88,7 +88,7 @@ fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> 
         read_file(&path).and_then(|text| parse(&text)).map_err(|problem| settings.wrong(PATH, &problem))?;
         return Ok(Some(Source::File(path)));
     }
-    // Google's default credentials end with the role of the instance, so that setting asks for it.
+    // Google's default credential chain ends with the instance role, so it opts in too.
     if !wants_role && wants_default.is_none() {
         return Err(invalid(format!("there are no Google credentials: set GOOGLE_APPLICATION_CREDENTIALS; {ASK_FOR_ROLE}")));
     }

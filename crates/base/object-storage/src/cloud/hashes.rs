@@ -8,7 +8,7 @@ use object_store::client::HttpRequest;
 
 use crate::error::{Result, unavailable};
 
-/// To hash a part takes tens of milliseconds, so another thread does that.
+/// Hashes a body. A part takes tens of milliseconds, so it is hashed on another thread.
 pub(super) async fn hashed(body: &Bytes, hash: fn(&[u8]) -> Vec<u8>) -> Result<Vec<u8>> {
     if body.len() <= 64 << 10 {
         return Ok(hash(body));
@@ -17,7 +17,7 @@ pub(super) async fn hashed(body: &Bytes, hash: fn(&[u8]) -> Vec<u8>) -> Result<V
     tokio::task::spawn_blocking(move || hash(&body)).await.map_err(|error| unavailable(error.to_string()))
 }
 
-/// Lets the server refuse a body that has changed on its way.
+/// Adds `Content-MD5`, so that the server rejects a body corrupted in transit.
 pub(super) async fn add_md5(request: &mut HttpRequest, body: &Bytes) -> Result<()> {
     if request.method() == Method::PUT {
         let digest = BASE64_STANDARD.encode(hashed(body, |body| Md5::digest(body).to_vec()).await?);

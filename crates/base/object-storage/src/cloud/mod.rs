@@ -1,8 +1,8 @@
 //! S3, GCS and Azure. The crate `object_store` writes their requests and reads their responses.
 //!
-//! Our [`transport`] signs, repeats and judges each request. `object_store` would send no checksum
-//! to two of the clouds, take a missing bucket for a missing object, put whole responses into its
-//! errors, and ask a metadata service whenever it lacks credentials.
+//! Our [`transport`] signs and retries requests and classifies errors. `object_store` would send no
+//! checksum to two of the clouds, report a missing bucket as a missing object, put whole responses
+//! into errors, and query a metadata service whenever it lacks credentials.
 
 pub(crate) mod aws_login;
 pub(crate) mod azure;
@@ -192,7 +192,7 @@ fn of_transport(error: &object_store::Error) -> Option<Error> {
     std::iter::successors(Some(first), |&error| error.source()).find_map(|error| error.downcast_ref::<Error>()).cloned()
 }
 
-/// `object_store` sees no credentials and no refusal, so its own messages hold no secret.
+/// Converts an error. `object_store` sees no credentials or error responses, so it leaks none.
 fn failure(error: object_store::Error) -> Error {
     let unusable = || unavailable(format!("the response is not usable: {}; check the endpoint", excerpt(&error.to_string())));
     of_transport(&error).unwrap_or_else(unusable)

@@ -17,7 +17,7 @@ use crate::buffers::Buffer;
 use crate::error::{Result, unavailable};
 use crate::store::{Store, Writer};
 
-/// With one part at a time, a partition could not upload as fast as one producer writes.
+/// The memory for all uploads' parts. One part at a time could not keep up with a producer.
 const SHARED_BYTES: usize = 32 << 20;
 
 pub(super) struct Parts {
@@ -47,7 +47,7 @@ impl Parts {
         Parts { cloud, key, filling: None, id: None, sending: JoinSet::new(), sent: BTreeMap::new() }
     }
 
-    /// It waits only for this upload's own parts, so one that hangs holds up no other.
+    /// Allocates a part. It waits only for this upload's parts, so a hung upload blocks no other.
     async fn new_part(&mut self) -> Result<(Buffer, Share)> {
         while let Some(ended) = self.sending.try_join_next() {
             self.note(ended)?;
@@ -84,7 +84,7 @@ impl Parts {
         Ok(())
     }
 
-    /// The request runs in a task of its own, so that it outlives a caller who gives up.
+    /// Aborts the upload in a separate task, which outlives a cancelled caller.
     fn begin_abort(&mut self) -> Option<JoinHandle<()>> {
         let (id, cloud, path) = (self.id.take()?, Arc::clone(&self.cloud), path(&self.key).ok()?);
         let mut sending = std::mem::take(&mut self.sending);

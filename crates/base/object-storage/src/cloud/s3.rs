@@ -1,4 +1,4 @@
-//! The settings and the signatures of S3, and of the servers that imitate it.
+//! Settings and request signing for S3 and S3-compatible servers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,25 +36,25 @@ const CLASSES: &[&str] = &[
 pub struct S3Options {
     pub bucket: String,
     pub region: String,
-    /// Without it, AWS's own counts.
+    /// `None` means AWS's endpoint.
     pub endpoint: Option<String>,
     /// Whether the bucket is in the path of a URL, and not in its host.
     pub is_path_style: bool,
     pub login: AwsLogin,
-    /// What a request has that makes an object. The names are in lower case.
+    /// Extra headers for requests that create an object, with lower-case names.
     pub headers: Vec<(&'static str, String)>,
     /// Whether a body has Content-MD5 beside its signed checksum.
     pub sends_md5: bool,
     pub part_bytes: u64,
     pub connection: Connection,
-    /// What messages call the settings of the login.
+    /// The name of the credential settings in error messages.
     pub login_name: String,
-    /// What messages call the setting of the region.
+    /// The name of the region setting in error messages.
     pub region_name: String,
 }
 
 pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
-    // A profile that cannot be read matters only to a login that needs it, which then says so.
+    // Ignore an unreadable profile here: a credential source that needs it reports that.
     let of_user = |names: &[&str], key: &str| {
         names.iter().find_map(|name| variable(name)).or_else(|| ServerCredentials::setting(&[], key).ok().flatten())
     };
@@ -107,7 +107,7 @@ impl S3Options {
         let S3Options { bucket, region, login, headers, sends_md5, login_name, region_name, .. } = self;
         let endpoint = self.endpoint.unwrap_or_else(|| sts_url(Some(&region), false).replacen("sts", "s3", 1));
         let endpoint = settings::endpoint(&endpoint).map_err(invalid)?;
-        // An IP address cannot have a name before it.
+        // Virtual-hosted style does not work with an IP address.
         let in_host = settings::endpoint(&endpoint.replacen("://", &format!("://{bucket}."), 1)).ok().filter(|_| !self.is_path_style);
         let url = in_host.unwrap_or_else(|| format!("{endpoint}/{bucket}"));
         let transport = Transport::new(url.clone(), self.connection, S3 { region, login, headers, sends_md5, login_name, region_name });
@@ -148,7 +148,7 @@ impl Dialect for S3 {
         }
         let Some(keys) = keys else { return Ok(()) };
         let token = keys.session_token.as_ref().map(|token| token.expose().to_owned());
-        // The signer panics on what a header cannot hold.
+        // The signer panics on invalid header characters.
         header_value("authorization", &keys.access_key_id)?;
         header_value("x-amz-security-token", token.as_deref().unwrap_or_default())?;
         let credential = AwsCredential { secret_key: keys.secret_access_key.expose().to_owned(), key_id: keys.access_key_id, token };

@@ -11,7 +11,7 @@ use crate::error::{Result, unavailable};
 
 const CORES_PER_THREAD: usize = 4;
 
-/// Dropping the result ends `work`.
+/// Runs `work` on the dedicated threads. Dropping the future cancels it.
 pub(super) async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Result<T> {
     let mut task = JoinSet::new();
     task.spawn_on(work, &handle()?);

@@ -15,10 +15,10 @@ use crate::error::excerpt;
 
 /// The metadata service of all three clouds.
 pub(super) const METADATA_SERVICE: &str = "http://169.254.169.254";
-/// How soon credentials without an expiry are read again, because other programs rewrite their files.
+/// The reload interval for credentials without an expiry, whose files may be rewritten.
 const REREAD_MS: i64 = 1000;
 
-/// No proxy may see this request, because it would read the credentials or get its own.
+/// Sends a request without a proxy, which would see the credentials or obtain its own.
 pub(super) async fn ask_locally(request: Builder) -> Result<String, String> {
     ask(Way::Direct, request, String::new()).await
 }

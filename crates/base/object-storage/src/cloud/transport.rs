@@ -1,5 +1,5 @@
 //! Sends the requests of `object_store` through ottla's HTTP client, with limits on time and size.
-//! It repeats a request after a failure that may pass, and hands back only a success.
+//! It retries transient failures, and passes on only successful responses.
 
 use std::fmt;
 use std::ops::Range;
@@ -35,8 +35,7 @@ const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 /// The longest pause, unless the first one is longer.
 const MAX_PAUSE: Duration = Duration::from_secs(20);
 const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generation-match"];
-/// The codes of failures that may pass, whatever their status is. The last four mean that the body
-/// was damaged on its way.
+/// Error codes that are retriable with any status. The last four mean corruption in transit.
 const PASSING: &[&str] = &[
     "RequestTimeout",
     "InternalError",
@@ -49,17 +48,17 @@ const PASSING: &[&str] = &[
 ];
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
-/// How a server is reached, and how long it is waited for.
+/// The proxy, TLS, timeout and retry settings for a server.
 pub struct Connection {
     pub way: Way,
-    /// Without it, the system's authorities count.
+    /// `None` trusts the system's CAs.
     pub tls: Option<Arc<ClientTls>>,
     pub attempt_timeout: Duration,
     /// The time for all attempts of a request.
     pub call_timeout: Duration,
     pub retries: usize,
     pub first_pause: Duration,
-    /// Gets a line before each pause.
+    /// Called with a message before each retry.
     pub on_retry: Box<dyn Fn(String) + Send + Sync>,
 }
 
@@ -86,7 +85,7 @@ impl Connection {
 /// What differs between the clouds.
 #[async_trait]
 pub(super) trait Dialect: Send + Sync {
-    /// Adds the checksum of the body, and the login.
+    /// Adds the body's checksum and the authorization.
     async fn sign(&self, request: &mut HttpRequest, body: &Bytes) -> Result<()>;
 
     /// Returns whether [`Dialect::sign`] knows [`part_crcs::HEADER`].
@@ -94,10 +93,10 @@ pub(super) trait Dialect: Send + Sync {
         false
     }
 
-    /// Returns what to check if the server refuses the login.
+    /// Names the settings to check if the server rejects the credentials.
     fn login(&self) -> &str;
 
-    /// Returns the next step for a refusal that only this cloud has.
+    /// Returns advice for an error response that is specific to this cloud.
     fn advice(&self, _refusal: &Response<Bytes>) -> Option<String> {
         None
     }
@@ -139,12 +138,12 @@ impl Transport {
         Transport(Arc::new(Shared { client, connection, dialect: Box::new(dialect), part_crcs, bucket_url, server }))
     }
 
-    /// `object_store` deletes through batches, which not every server and login allows.
+    /// Deletes directly: `object_store` uses batch deletes, which some servers and roles forbid.
     pub(super) async fn delete(&self, key: &str) -> Result<()> {
         self.about(key, Request::builder().method(Method::DELETE)).await.map(drop)
     }
 
-    /// `object_store` refuses the whole object in place of its beginning, which HTTP allows.
+    /// Reads directly: `object_store` rejects a whole object for a leading range; HTTP allows it.
     pub(super) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         let request = Request::builder().header(RANGE, format!("bytes={}-{}", range.start, range.end - 1));
         let response = self.about(key, request.extension(Expected::First(range.end - range.start))).await?;
@@ -173,7 +172,7 @@ impl Shared {
         loop {
             let left = call_timeout.saturating_sub(began.elapsed());
             let attempt = async {
-                // Any later attempt has the checksum that every server knows.
+                // Retries use SHA-256, which every server supports.
                 match with_crc.take() {
                     Some(with_crc) => self.attempt_with_crc(&with_crc, &request).await,
                     None => self.attempt(&request).await,
@@ -181,7 +180,7 @@ impl Shared {
             };
             let error = match timeout(left, attempt).await.unwrap_or_else(|_| Err(self.late(call_timeout))) {
                 Ok(response) => return Ok(response),
-                // The server may want the CRCs of the parts again at the end. The next upload has none.
+                // The server may require the part CRCs on completion, so stop using them.
                 Err(Failure::Final(error)) if ends_upload(&request) && error.answer().is_some_and(|answer| answer.status == 400) => {
                     self.part_crcs.give_up(&self.server);
                     return Err(error);
@@ -229,7 +228,7 @@ impl Shared {
         let response = self.client.open(signed).await.map_err(|error| match error.kind.may_pass() {
             true => self.lost(&error.message),
             false if error.kind == HttpErrorKind::Tls => {
-                Failure::Final(unavailable(format!("{}: {error}; check the endpoint, and which authorities are trusted", self.server)))
+                Failure::Final(unavailable(format!("{}: {error}; check the endpoint and the trusted CA certificates", self.server)))
             }
             false => Failure::Final(unavailable(format!("{}: {error}", self.server))),
         })?;
@@ -245,11 +244,11 @@ impl Shared {
         }
         let response = Response::from_parts(head, body);
         let text = || String::from_utf8_lossy(response.body());
-        // The end of an upload can fail after its status has been sent.
+        // Completing a multipart upload can fail after a success status was sent.
         if !response.status().is_success() || (request.method() == Method::POST && xml_text(&text(), "Code").is_some()) {
             return Err(self.refusal(request, &response));
         }
-        // `object_store` takes these words for a failure also where they are part of the key.
+        // `object_store` treats these words as a failure even if they are part of the key.
         if ends_upload(request) {
             let harmless = Bytes::from(text().replace("InternalError", "").replace("SlowDown", ""));
             return Ok(response.map(|_| harmless));
@@ -303,13 +302,13 @@ impl Shared {
         let mut error = match (status, code.as_str(), self.dialect.advice(response)) {
             (304 | 412, ..) | (409, "BlobAlreadyExists", _) | (404, "NoSuchKey" | "BlobNotFound", _) if is_conditional => conflict(),
             (404, "NoSuchKey" | "BlobNotFound", _) if !is_write && !is_list => not_found(),
-            _ if may_pass => advised(ErrorKind::Unavailable, "check the store's health if this lasts"),
+            _ if may_pass => advised(ErrorKind::Unavailable, "check the store's health if this persists"),
             (.., Some(advice)) => advised(ErrorKind::Unavailable, &advice),
             (_, "NoSuchBucket" | "ContainerNotFound", _) => advised(ErrorKind::Unavailable, "create the bucket, or correct its name"),
-            (_, "InvalidObjectState" | "BlobArchived", _) => advised(ErrorKind::Unavailable, "bring the object back from the archive"),
+            (_, "InvalidObjectState" | "BlobArchived", _) => advised(ErrorKind::Unavailable, "restore the object from the archive"),
             (_, "RequestTimeTooSkewed", _) => advised(ErrorKind::Denied, "set this machine's clock"),
             (401, ..) | (_, "ExpiredToken" | "InvalidToken", _) => advised(ErrorKind::Denied, &format!("check {}", self.dialect.login())),
-            (403, ..) => advised(ErrorKind::Denied, &format!("check {}, and the rights of that login", self.dialect.login())),
+            (403, ..) => advised(ErrorKind::Denied, &format!("check {}, and the permissions of those credentials", self.dialect.login())),
             (300..=399, ..) => advised(ErrorKind::Unavailable, "redirects are not followed, so check the endpoint"),
             _ => advised(ErrorKind::Unavailable, "check the endpoint and the bucket"),
         };
@@ -322,7 +321,7 @@ fn ends_upload(request: &Request<Bytes>) -> bool {
     request.method() == Method::POST && request.uri().query().is_some_and(|query| query.starts_with("uploadId="))
 }
 
-/// `object_store` reads any XML as a list, and takes a page without a token for the last one.
+/// Validates a list page. `object_store` accepts any XML, and treats a missing token as the end.
 fn is_whole_page(text: &str) -> bool {
     let is_cut = xml_text(text, "IsTruncated").is_some_and(|value| value == "true");
     let can_go_on = xml_text(text, "NextContinuationToken").is_some_and(|token| !token.is_empty());

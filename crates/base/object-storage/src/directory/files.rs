@@ -1,7 +1,7 @@
-//! The blocking work of a directory store.
+//! The blocking file operations of a directory store.
 //!
-//! Invariant: a file has its name only when it is whole, and a write returns only when the file, its
-//! name and the names of its folders are on the disk.
+//! Invariant: a file gets its final name only when complete, and a write returns only after the
+//! file and its parent directories are synced.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
@@ -16,18 +16,17 @@ use crate::buffers::Buffer;
 use crate::error::{Error, Result, conflict, denied, not_found, too_large, unavailable};
 use crate::store::{Condition, Object};
 
-/// The folder for unfinished files and the lock. It also keeps a store without objects from being an
-/// empty directory.
+/// The directory for temporary files and the lock. It also keeps the root from being empty.
 const WORK: &str = ".ottla-store";
 const LOST_AND_FOUND: &str = "lost+found";
 /// An unfinished file that has not grown for this long was left by a crash.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
-/// How often a write makes its folders, which a deletion beside it removes while they are empty.
+/// Attempts to create parent directories, which a concurrent delete removes while they are empty.
 const MAX_TRIES: usize = 100;
 
 pub(super) struct Root(pub(super) PathBuf);
 
-/// A file that has no name yet. Dropping it removes it.
+/// A temporary file, deleted on drop.
 pub(super) struct Unfinished {
     file: File,
     path: PathBuf,
@@ -86,7 +85,7 @@ impl Root {
         Ok(object(key.to_owned(), &self.open(key)?.1))
     }
 
-    /// A store that another program has filled gets the folder with our first change.
+    /// Returns the work directory, creating it in a store that another program wrote.
     fn work_folder(&self) -> Result<PathBuf> {
         self.check()?;
         let work = self.0.join(WORK);
@@ -122,7 +121,7 @@ impl Root {
                 Err(error) => return Err(failure(error)),
             }
         }
-        // A folder that exists may be new too, because another writer may have just made it.
+        // Sync existing directories too: another writer may have just created them.
         folders.iter().chain([&self.0]).try_for_each(|folder| sync(folder)).map_err(failure)
     }
 
@@ -162,7 +161,7 @@ impl Root {
                 if metadata.is_dir() { unvisited.push(key + "/") } else { objects.push(object(key, &metadata)) }
             }
         }
-        // The file system may have gone during the walk.
+        // The file system may have been unmounted during the walk.
         self.check().map(|()| objects)
     }
 
@@ -211,7 +210,7 @@ fn sync(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// No file has a name that is too long for its file system.
+/// Maps "not found" to `None`. A name that is too long cannot exist either.
 fn if_present<T>(result: io::Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory | io::ErrorKind::InvalidFilename) => {

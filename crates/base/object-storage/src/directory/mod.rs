@@ -1,5 +1,5 @@
-//! A store whose objects are files. Its work runs on other threads with a time limit, because a
-//! network file system can hang. The one of `object_store` takes a missing root for an empty store.
+//! A file system store. Its I/O runs on other threads with a timeout, because a network file system
+//! can hang. `object_store`'s own would treat a missing root as an empty store.
 
 mod files;
 
@@ -19,9 +19,9 @@ use crate::store::{Condition, Object, Store, Tag, Version, Writer};
 
 /// It has to cover the sync of a whole segment, and a walk over all files.
 const TIMEOUT: Duration = Duration::from_secs(600);
-/// A store that hangs must leave threads for the logs of the node.
+/// Keeps a hung store from using up the blocking threads that the node's logs need.
 const MAX_THREADS: usize = 32;
-/// A range may reach far beyond its file.
+/// Caps preallocation, because a requested range may extend far beyond the file.
 const MAX_RESERVED_BYTES: u64 = 64 << 20;
 
 pub(crate) struct Directory {
@@ -70,7 +70,7 @@ impl Store for Directory {
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
-        // The allocator keeps freed memory with the thread that took it, and blocking threads are many.
+        // Allocate here, or each of the many blocking threads would retain freed memory.
         let buffer = Buffer::with_capacity(range.end.saturating_sub(range.start).min(MAX_RESERVED_BYTES) as usize);
         self.run(key, move |root, key| root.read(key, range, u64::MAX, buffer)).await
     }

@@ -4,7 +4,7 @@
 //! standard input. So a connector that reads that input or writes to standard output works as it does
 //! in any worker.
 //!
-//! Invariant: it ends with the node, however that ends.
+//! Invariant: the process exits when the node does, even if the node crashes.
 
 use std::ffi::OsString;
 use std::io::{self, IoSlice, IoSliceMut, Write};
@@ -27,7 +27,7 @@ use crate::open_files;
 use crate::signals::StopSignals;
 
 pub const COMMAND: &str = "service";
-/// Beside a busy broker, a service gets about a quarter of a processor.
+/// Gives a service about a quarter of a CPU when it competes with a busy broker.
 const NICENESS: i32 = 5;
 
 /// Returns the command for a service's process, and the node's end of its socket.
@@ -49,7 +49,7 @@ pub fn command(name: &str, format: LogFormat) -> io::Result<(Command, UnixStream
     Ok((command, own))
 }
 
-/// Runs a service with the words after `ottla service`, until the node stops it.
+/// Runs a service with the arguments after `ottla service`, until the node stops it.
 pub fn main(words: &[OsString], known: &[Companion]) -> ExitCode {
     let companion = known.iter().find(|companion| words.first().is_some_and(|name| name == companion.name));
     let (Some(companion), Ok(mut node)) = (companion, take_socket()) else {
@@ -77,8 +77,8 @@ fn take_socket() -> io::Result<UnixStream> {
     Ok(socket.into())
 }
 
-/// Lets the broker go first for the processors, and last when memory is short. Threads inherit this, so
-/// it must come before any other starts. A system that forbids a step runs the service without it.
+/// Lowers the CPU priority and raises the OOM score, in favour of the broker. Call it before
+/// starting threads, which inherit the priority. Steps that the system forbids are skipped.
 fn stand_back() {
     let _ = rustix::process::nice(NICENESS);
     #[cfg(target_os = "linux")]
@@ -87,15 +87,15 @@ fn stand_back() {
         let score = std::fs::read_to_string(SCORE).ok().and_then(|score| score.trim().parse::<i32>().ok()).unwrap_or(0);
         let _ = std::fs::write(SCORE, (score.max(0) + 900).min(1000).to_string());
         let _ = rustix::thread::set_name(c"ottla");
-        // This also ends a process that is frozen, and so cannot notice that its socket has closed.
+        // This also kills a frozen process, which cannot notice that its socket has closed.
         let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     }
     #[cfg(not(target_os = "linux"))]
     let _ = end_with_parent();
 }
 
-/// Replaces Linux's parent-death signal. It has a thread of its own, because a runtime that is stuck
-/// does not notice that the socket to the node has closed.
+/// Emulates Linux's parent-death signal. It has a thread of its own, because a runtime that is
+/// stuck does not notice that the socket to the node has closed.
 #[cfg(any(test, not(target_os = "linux")))]
 fn end_with_parent() -> io::Result<()> {
     use rustix::process::{Signal, getpid, getppid, kill_process};
@@ -117,7 +117,7 @@ fn run(companion: &Companion, format: LogFormat, node: &UnixStream) -> anyhow::R
     let mut builder = if companion.is_parallel { Builder::new_multi_thread() } else { Builder::new_current_thread() };
     let runtime = builder.enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(companion, node));
-    // A task may wait in a call for ever.
+    // Do not wait for the tasks: one may be blocked forever.
     runtime.shutdown_background();
     result
 }
@@ -127,9 +127,9 @@ async fn serve(companion: &Companion, node: &UnixStream) -> anyhow::Result<()> {
     let ((start, started), (stop, mut stopped)) = (oneshot::channel(), oneshot::channel());
     let socket = node.try_clone()?;
     socket.set_nonblocking(true)?;
-    // The halves of `into_split` would shut the socket down before `main` has reported a failure.
+    // `into_split` would shut the socket down before `main` has reported a failure.
     let (orders, mut answers) = tokio::io::split(tokio::net::UnixStream::from_std(socket)?);
-    // These are tasks like the service's own, so a runtime that is stuck does not answer the node.
+    // Run on the service's runtime, so that the node notices when that is stuck.
     tokio::spawn(obey(BufReader::new(orders), StopSignals::new(false)?, reports.clone(), Some(start), Some(stop)));
     tokio::spawn(async move {
         while let Some(report) = waiting.recv().await {
@@ -167,7 +167,7 @@ async fn obey(
                 continue;
             }
         };
-        // Without the node there is no broker to which anything could be saved.
+        // The node is gone, so there is no broker to flush to.
         let Ok(Some(line)) = line else { std::process::exit(1) };
         match Order::from_line(&line) {
             Some(Order::Start(surroundings)) => _ = start.take().map(|start| start.send(surroundings)),

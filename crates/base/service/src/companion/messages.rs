@@ -1,7 +1,6 @@
-//! What a node and the process of a service say to each other, as lines of JSON on a socket. Both are
-//! the same program, so the format has no versions.
+//! The JSON lines between a node and a service process. Unversioned, as both are the same binary.
 //!
-//! Invariant: secrets travel only here. Other users of a machine can read a process's arguments.
+//! Invariant: secrets are passed only here, because other users can read process arguments.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +12,17 @@ use super::{Ready, Security, Surroundings};
 
 pub enum Order {
     Start(Box<Surroundings>),
-    /// The levels that an operator has set on the node. `None` unsets one.
+    /// The log levels that an operator has set on the node. `None` unsets one.
     Levels(BTreeMap<String, Option<String>>),
     /// Asks for [`Report::Alive`].
     Ping,
-    /// It gets [`Report::Alive`] too.
+    /// Stops the service. Also acknowledged with [`Report::Alive`].
     Stop,
 }
 
 pub enum Report {
     Ready(Ready),
-    /// With the loggers that the process has used, if there are new ones.
+    /// A heartbeat, with the process's logger names if there are new ones.
     Alive(Vec<String>),
     /// The process has got a signal to stop. The node decides when it does.
     Signalled,

@@ -1,5 +1,5 @@
-//! A service that `ottla serve --with NAME` runs beside the broker, in a [`child`] process of the same
-//! program. The executable hands the list of them to the node, so the node's crate depends on none.
+//! Co-located services, which `ottla serve --with NAME` runs in [`child`] processes of the broker.
+//! The executable passes their list to the node, so the node's crate depends on none of them.
 
 pub mod child;
 pub mod messages;
@@ -20,20 +20,20 @@ type Properties = BTreeMap<String, String>;
 pub struct Companion {
     pub name: &'static str,
     pub default_port: u16,
-    /// Whether it stays on localhost beside a node that does not, unless the user names its host.
+    /// Whether it listens on localhost by default, even if the node listens on other addresses.
     pub stays_on_localhost: bool,
     /// Whether `--with all` starts it.
     pub is_in_all: bool,
     /// Whether its runtime has a thread for each processor. Otherwise it has one.
     pub is_parallel: bool,
-    /// The variable in which the original takes its options for Java.
+    /// The environment variable with the JVM options of the equivalent Java service.
     pub java_options: Option<&'static str>,
     /// Starts the service on the current runtime, and returns when it is ready for clients. Name a
     /// function that is not inlined: a closure would be compiled in the program, with the whole service.
     pub start: fn(Surroundings) -> Pending<'static, Result<Running, String>>,
 }
 
-/// What a service must know to run beside a broker.
+/// The settings that a node passes to a co-located service.
 #[derive(Clone, Default)]
 pub struct Surroundings {
     pub bootstrap_servers: String,
@@ -47,14 +47,14 @@ pub struct Surroundings {
     pub in_container: bool,
     /// The URLs of the services that have started before this one, by their names.
     pub siblings: Properties,
-    /// The topics in which they keep their state.
+    /// The internal topics of those services.
     pub sibling_topics: Vec<String>,
-    /// That of [`Ready`], if the service has run before.
+    /// The token from [`Ready`], if the service is being restarted.
     pub token: Option<Secret>,
 }
 
 impl Surroundings {
-    /// Returns the URL of a sibling as a client on this machine uses it.
+    /// Returns the local URL of another co-located service.
     pub fn sibling(&self, name: &str) -> Option<String> {
         Some(self.siblings.get(name)?.replace("://0.0.0.0:", "://localhost:").replace("://[::]:", "://localhost:"))
     }
@@ -66,8 +66,7 @@ impl Surroundings {
         format!("{}://{listen}", if self.security.is_some() { "https" } else { "http" })
     }
 
-    /// Returns what the variables with this prefix set for the service `name`, which reads them only
-    /// in a container.
+    /// Returns the properties from environment variables with `prefix`; only read in a container.
     pub fn variables(&self, name: &str, prefix: &str) -> anyhow::Result<Properties> {
         if self.in_container {
             return Ok(variables::properties(prefix));
@@ -89,7 +88,7 @@ impl Surroundings {
     }
 }
 
-/// What makes a service as secure as its broker.
+/// The security settings that a service inherits from its broker.
 #[derive(Clone)]
 pub struct Security {
     /// The properties of a client of the broker.
@@ -98,34 +97,34 @@ pub struct Security {
     pub tls: Properties,
     /// The properties of the broker's authorizer.
     pub rules: Properties,
-    /// The administrator, as whom the service acts.
+    /// The admin user as which the service authenticates.
     pub user: String,
     pub password: Secret,
 }
 
-/// What a service says when it is ready for clients.
+/// What a service reports when it is ready for clients.
 #[derive(Clone, Debug, Default)]
 pub struct Ready {
-    /// For standard output.
+    /// The startup message for standard output.
     pub line: String,
     /// The URL of its first port.
     pub url: String,
     /// The topics in which it keeps its state.
     pub topics: Vec<String>,
-    /// The secret in its link, which must keep working when the service starts again.
+    /// The access token in its URL, which must stay valid across restarts.
     pub token: Option<Secret>,
 }
 
 pub struct Running {
     pub ready: Ready,
-    /// Returns when the service cannot go on, with the reason.
+    /// Resolves to the reason when the service fails.
     pub failed: Pending<'static, String>,
     /// Stops the service when it is awaited.
     pub stop: Pending<'static, ()>,
 }
 
 impl Running {
-    /// Returns a service that goes on until it is stopped.
+    /// Wraps a service that runs until it is stopped.
     pub fn until_stopped(ready: Ready, stop: Pending<'static, ()>) -> Running {
         Running { ready, failed: Box::pin(std::future::pending()), stop }
     }

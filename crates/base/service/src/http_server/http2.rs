@@ -1,5 +1,4 @@
-//! The beginning of a connection: its TLS, and the three ways in which it comes to speak HTTP/2, which
-//! are its first bytes, TLS, and an upgrade.
+//! Connection setup: TLS, and HTTP/2 negotiation by prior knowledge, ALPN or an `h2c` upgrade.
 
 use std::io;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEAD_BYTES: usize = 9;
 const MAX_SETTINGS_BYTES: usize = 1 << 14;
 
-/// A HEADERS frame that opens and ends stream 1 with `GET`, `http` and `/` from HPACK's static table.
+/// A HEADERS frame for `GET /` over `http` that opens and ends stream 1 (HPACK static table).
 const FIRST_REQUEST: [u8; 12] = [0, 0, 3, 1, 5, 0, 0, 0, 1, 0x82, 0x86, 0x84];
 
 pub(super) struct Opened {
@@ -30,7 +29,7 @@ pub(super) struct Opened {
     pub(super) is_http2: bool,
 }
 
-/// Does the TLS handshake if the client begins one, and finds out which version of HTTP it speaks.
+/// Performs the TLS handshake if the client starts one, and detects the HTTP version.
 pub(super) async fn open(tls: Option<&ServerTls>, mut stream: TcpStream, offers_http2: bool) -> io::Result<Opened> {
     let mut first = [0];
     stream.peek(&mut first).await?;
@@ -45,7 +44,7 @@ pub(super) async fn open(tls: Option<&ServerTls>, mut stream: TcpStream, offers_
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         return Ok(Opened { stream: Box::new(stream), is_encrypted: true, is_http2 });
     }
-    // POST, PUT and PATCH begin as the preface does.
+    // POST, PUT and PATCH share their first byte with the HTTP/2 preface.
     if !offers_http2 || first[0] != PREFACE[0] {
         return Ok(Opened { stream: Box::new(stream), is_encrypted: false, is_http2: false });
     }
@@ -55,7 +54,7 @@ pub(super) async fn open(tls: Option<&ServerTls>, mut stream: TcpStream, offers_
     Ok(Opened { stream: Box::new(join(io::Cursor::new(start).chain(reader), writer)), is_encrypted: false, is_http2 })
 }
 
-/// Whether a request of HTTP/1.1 offers to go on in HTTP/2. Browsers never do.
+/// Returns whether an HTTP/1.1 request offers an upgrade to HTTP/2. Browsers never do.
 pub(super) fn is_offered(headers: &HeaderMap) -> bool {
     headers.get(UPGRADE).is_some_and(|protocol| protocol == "h2c")
         && headers.contains_key("http2-settings")
@@ -64,16 +63,15 @@ pub(super) fn is_offered(headers: &HeaderMap) -> bool {
 
 /// Returns the connection after an upgrade.
 ///
-/// The client awaits the answer to its request of HTTP/1.1 on stream 1, of which hyper knows
-/// nothing. So the connection shows hyper a request on that stream, in whose place the server
-/// answers the real one.
+/// The client expects the response to its HTTP/1.1 request on stream 1, which hyper has not seen.
+/// So this injects a dummy request on that stream, and the server responds with the real result.
 pub(super) async fn upgraded(upgrade: OnUpgrade) -> io::Result<Box<dyn Stream>> {
     let mut stream = TokioIo::new(upgrade.await.map_err(io::Error::other)?);
     let mut start = vec![0; PREFACE.len() + FRAME_HEAD_BYTES];
     stream.read_exact(&mut start).await?;
     let settings = start[PREFACE.len()..][..3].iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
     if !start.starts_with(PREFACE) || settings > MAX_SETTINGS_BYTES {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the client did not go on in HTTP/2"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the client did not switch to HTTP/2"));
     }
     start.resize(start.len() + settings, 0);
     stream.read_exact(&mut start[PREFACE.len() + FRAME_HEAD_BYTES..]).await?;

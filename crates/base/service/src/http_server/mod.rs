@@ -1,6 +1,6 @@
-//! The HTTP server of every port that ottla opens. It has the guards, so that no API can leave one
-//! out. This file serves the connections, `seats` limits them, and `requests` leads each request
-//! through the guards. The operators' paths of [`crate::endpoint`] are on every port.
+//! The HTTP server behind every HTTP port. It enforces the security checks and limits, so no API
+//! can omit one. This file serves connections, `seats` limits them, and `requests` checks each
+//! request. Every port also serves [`crate::endpoint`].
 //!
 //! Invariant: a client must log in before the server reads its body.
 //! Invariant: a request that may change something runs to its end, even if its client goes away.
@@ -44,16 +44,16 @@ use crate::streamed::Outgoing;
 use crate::throttle::Throttle;
 
 const MAX_HEAD_BYTES: usize = 64 << 10;
-/// Each may hold the head of a request.
+/// Bounds memory, because each unauthenticated connection may buffer a request head.
 const MAX_CONNECTIONS_BEFORE_LOGIN: usize = 1024;
-/// For the large responses that their clients have not read yet.
+/// The memory limit for large responses that clients have not read yet.
 const ALL_RESPONSES_BYTES: usize = 512 << 20;
 /// A connection that begins no request for this long is closed. It bounds the time for which a
 /// client that does not read its response holds memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the requests in progress may take when the server stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a connection that has to make room may take for the rest of its last response.
+/// How long an evicted connection may take to finish its last response.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -62,7 +62,7 @@ pub trait Api: Observed {
     /// Returns the rules of the route that [`Api::answer`] would take, if the API has one.
     fn rules(&self, method: &Method, path: &str) -> Option<Rules>;
 
-    /// The request has its [`crate::caller::Caller`].
+    /// Handles a request, whose extensions contain its [`crate::caller::Caller`].
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>>;
 
     /// Returns an error in the API's format.
@@ -74,29 +74,28 @@ pub trait Api: Observed {
     }
 
     /// Returns whether the API has [`crate::streamed`] responses. Then the server also speaks
-    /// HTTP/2, and takes a client that closes its half of a connection for gone.
+    /// HTTP/2, and treats a half-closed connection as closed.
     fn streams(&self) -> bool {
         false
     }
 }
 
-/// What clients may cost.
+/// A server's resource limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// For all listeners together, and also the limit of requests in progress.
     pub connections: usize,
-    /// Whether a connection may have further requests.
+    /// Whether HTTP keep-alive is enabled.
     pub keeps_alive: bool,
     /// The time for a handshake, for the headers of the next request, and for a body.
     pub read_timeout: Duration,
     pub body_bytes: usize,
-    /// For the bodies of all requests in progress.
+    /// The memory limit for the bodies of all requests in progress.
     pub all_bodies_bytes: usize,
 }
 
 impl Limits {
-    /// Returns the usual limits. Connections get one in `divisor` of the files that the process may
-    /// open, so that they cannot take those that its work needs.
+    /// Returns the default limits, with connections capped at 1/`divisor` of the open file limit.
     pub fn with_part_of_files(divisor: usize) -> Limits {
         Limits {
             connections: (open_files::limit() / divisor).clamp(16, 10_000),
@@ -119,7 +118,7 @@ pub struct Cors {
 
 #[derive(Debug)]
 pub struct Options {
-    /// What the log calls the server.
+    /// The server's name in the log.
     pub name: &'static str,
     pub names: Names,
     pub logins: Option<Logins>,
@@ -137,7 +136,7 @@ pub struct Listener {
 /// Why a port cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// The caller knows the option that chooses another port.
+    /// The port is in use. The caller adds which option selects another.
     #[error("another program listens on port {0}")]
     InUse(u16),
     #[error("cannot listen on {0}")]
@@ -177,7 +176,7 @@ struct Server {
     throttle: Throttle,
     seats: Arc<Seats>,
     requests: Arc<Shares>,
-    /// In bytes.
+    /// The memory quota for request bodies, in bytes.
     bodies: Arc<Shares>,
     responses: Arc<Shares>,
     stopping: watch::Sender<bool>,
@@ -242,7 +241,7 @@ impl Server {
         let _ = stream.set_nodelay(true);
         let Limits { read_timeout, keeps_alive, .. } = self.options.limits;
         if self.api.streams() {
-            // A client that vanishes during a silent stream would otherwise keep it for ever.
+            // TCP keepalive detects a client that vanishes during an idle stream.
             let _ = sockopt::set_socket_keepalive(&stream, true).and_then(|()| sockopt::set_tcp_keepidle(&stream, STALL_TIMEOUT));
         }
         let opening = self.step(address, &seat, http2::open(tls.as_deref(), stream, self.api.streams()));
@@ -273,7 +272,7 @@ impl Server {
         if !is_http2 {
             let mut builder = http1::Builder::new();
             builder.timer(TokioTimer::new()).header_read_timeout(read_timeout).max_buf_size(MAX_HEAD_BYTES).keep_alive(keeps_alive);
-            // Only the end of its input shows that the client of a silent stream has gone.
+            // On an idle stream, only EOF shows that the client has gone.
             builder.half_close(!self.api.streams());
             let connection = builder.serve_connection(TokioIo::new(stream), service()).with_upgrades();
             self.drive(&client, pin!(connection), |connection| connection.graceful_shutdown()).await;
@@ -289,7 +288,7 @@ impl Server {
         self.drive(&client, pin!(connection), |connection| connection.graceful_shutdown()).await;
     }
 
-    /// Does a handshake, unless it takes too long or its connection has to make room.
+    /// Runs a handshake, unless it times out or the connection is evicted.
     async fn step<T>(&self, address: SocketAddr, seat: &Seat, handshake: impl Future<Output = io::Result<T>>) -> Option<T> {
         let failure = tokio::select! {
             biased;
@@ -305,7 +304,7 @@ impl Server {
         None
     }
 
-    /// Runs a connection until it ends, stalls or has to make room, or the server stops.
+    /// Runs a connection until it ends, stalls or is evicted, or the server stops.
     async fn drive<C: Future<Output = hyper::Result<()>>>(&self, client: &Client, mut connection: Pin<&mut C>, close: fn(Pin<&mut C>)) {
         let served = loop {
             tokio::select! {
@@ -316,7 +315,7 @@ impl Server {
                     break connection.await;
                 }
                 () = client.seat.must_leave() => {
-                    // A request may have come since the choice was made.
+                    // A request may have arrived since it was chosen for eviction.
                     let mut may_stay = client.seat.is_admitted() || client.seat.is_busy();
                     close(connection.as_mut());
                     while may_stay {

@@ -1,5 +1,5 @@
-//! The way of a request through the guards, in their order: TLS, other sites' pages, the login, the
-//! rights on the cluster, and the limits. Then the API answers, and the log gets its line.
+//! The request pipeline: TLS, cross-site, authentication, cluster ACL and limit checks, in that
+//! order; then the API's handler and the audit log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl Server {
         let Some((cors, origin)) = cors.filter(|(cors, origin)| cors.origins.iter().any(|it| it == "*" || origin == it.as_str())) else {
             return self.guard(request, client).await;
         };
-        // A browser asks for permission without credentials.
+        // A CORS preflight request carries no credentials.
         let asks = request.method() == Method::OPTIONS && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
         let mut response = if asks { Response::default() } else { self.guard(request, client).await };
         let headers = response.headers_mut();
@@ -89,7 +89,7 @@ impl Server {
             None if method.is_safe() => READS,
             None => CHANGES,
         };
-        // The query of a change says what it does. That of another request may hold a statement.
+        // Log the query string only for changes: that of a read may contain an SQL statement.
         let target = request.uri().path_and_query().filter(|_| rules.effect != Effect::Reads).map_or(path, |target| target.as_str());
         let login = request.headers().get(header::AUTHORIZATION).cloned();
         let stranger = Caller::new(self.options.name, client.address.ip(), format!("{method} {target}"), login);
@@ -251,7 +251,7 @@ impl Server {
     }
 }
 
-/// Writes the line about a change, or about the API's own refusal.
+/// Writes the audit log entry for a change, or for a denial by the API.
 fn note(caller: &Caller, effect: Effect, status: StatusCode) {
     let is_guard = matches!(status.as_u16(), 401 | 403 | 413 | 429);
     if is_guard || (effect == Effect::Changes && status.is_client_error()) {

@@ -1,8 +1,7 @@
-//! The connections that a server holds, and which of them gives way to a new one.
+//! Connection slots: the server's connection limit and its eviction policy.
 //!
-//! Invariant: connections that ask for nothing keep nobody out. When the server is full, one that is
-//! idle is closed: a stranger's before that of a client that was admitted, from the address that has
-//! most, and the oldest first.
+//! Invariant: idle connections cannot lock out new clients. A full server evicts an idle one:
+//! unauthenticated first, then from the address with the most connections, then the oldest.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -15,8 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::shares::{Holder, Share};
 
-/// The time that a connection has for its first or next request, however full the server is. A
-/// kubelet waits one second for a probe by default.
+/// How long an idle connection is safe from eviction. A kubelet's default probe timeout is 1 s.
 const GRACE: Duration = Duration::from_millis(100);
 
 struct Occupant {
@@ -42,7 +40,6 @@ pub(super) struct Seats {
     freed: Notify,
 }
 
-/// The place of one connection.
 pub(super) struct Seat {
     seats: Arc<Seats>,
     number: u64,
@@ -60,7 +57,7 @@ impl Seats {
         Arc::new(Seats { limit, for_strangers, occupants: Mutex::default(), freed: Notify::new() })
     }
 
-    /// Waits for room, and makes it if it can.
+    /// Waits for a free slot, evicting an idle connection if possible.
     pub(super) async fn take(self: &Arc<Self>, address: IpAddr) -> Arc<Seat> {
         loop {
             let freed = self.freed.notified();
@@ -86,7 +83,7 @@ impl Seats {
 impl Occupants {
     fn make_room(&self, is_full: bool, newcomer: &Holder) {
         let idle = || self.by_number.values().filter(|it| it.requests == 0 && !*it.must_leave.borrow());
-        // The newest strangers are probably clients like any other, whose requests are on their way.
+        // A few new unauthenticated connections are probably just about to send a request.
         let are_many = self.strangers * 8 > self.by_number.len();
         let is_silent = |it: &Occupant| !it.is_admitted && it.idle_since.elapsed() > GRACE * 10;
         let of_admitted = is_full && !are_many && !idle().any(is_silent) && idle().any(|it| it.is_admitted);
@@ -103,7 +100,7 @@ impl Occupants {
 }
 
 impl Seat {
-    /// Returns when the connection has to make room.
+    /// Waits until the connection is evicted.
     pub(super) async fn must_leave(&self) {
         let _ = self.must_leave.clone().wait_for(|must| *must).await;
     }
@@ -120,8 +117,7 @@ impl Seat {
         self.with(|it| it.is_admitted)
     }
 
-    /// Begins a request. `admits` is set if the request has passed all guards, so that its
-    /// connection is not a stranger's any more.
+    /// Begins a request. `admits` marks the connection as admitted: the request passed all checks.
     pub(super) fn lease(self: &Arc<Self>, admits: bool, share: Option<Share>) -> Lease {
         let Occupants { by_number, strangers, .. } = &mut *self.seats.occupants.lock();
         if let Some(own) = by_number.get_mut(&self.number) {
@@ -139,7 +135,7 @@ impl Drop for Lease {
     fn drop(&mut self) {
         self.seat.with(|own| {
             own.requests -= 1;
-            // A stranger earns nothing by asking for probes.
+            // Probe requests do not reset an unauthenticated connection's idle time.
             if own.is_admitted {
                 own.idle_since = Instant::now();
             }

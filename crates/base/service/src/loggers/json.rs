@@ -50,7 +50,6 @@ impl Visit for Fields {
     }
 }
 
-/// Returns the line for an event.
 fn line(event: &Event<'_>) -> String {
     let metadata = event.metadata();
     let mut fields = Fields(Map::new());

@@ -1,4 +1,4 @@
-//! Collects what a piece of work would warn of in the log, for a command that reports it instead.
+//! Captures logged warnings, for a command that reports them itself.
 
 use std::fmt::Debug;
 use std::sync::mpsc::{self, Sender};

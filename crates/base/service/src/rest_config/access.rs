@@ -10,7 +10,7 @@ use super::keys::Keys;
 use crate::http_server::Cors;
 use crate::logins::{Logins, Users};
 
-/// Our own key. It saves the JAAS file, whose only purpose here is to name the password file.
+/// An ottla extension that names the password file directly, without a JAAS file.
 const PASSWORD_FILE: &str = "authentication.password.file";
 const METHOD: &str = "authentication.method";
 const ROLES: &str = "authentication.roles";

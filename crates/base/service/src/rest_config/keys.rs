@@ -1,5 +1,5 @@
-//! The properties of a server while they are being read. Each is taken out by the code that obeys
-//! it, so what remains has no effect, and is warned of or refused.
+//! A server's properties during parsing. Reading a key removes it, so the remaining ones have no
+//! effect and cause a warning or an error.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

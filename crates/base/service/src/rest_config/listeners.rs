@@ -76,7 +76,7 @@ fn tls_key(key: &str) -> Option<&str> {
     key.strip_prefix("ssl.").is_some_and(|rest| TLS_KEYS.contains(&rest)).then_some(key)
 }
 
-/// Returns the scheme of a listener. `protocols` is `listener.protocol.map`. Both are in lower case.
+/// Returns a listener's scheme from `listener.protocol.map`. Both arguments are in lower case.
 fn scheme_of<'a>(name: &'a str, protocols: &'a str) -> &'a str {
     let mapped = protocols.split(',').filter_map(|entry| entry.split_once(':')).find(|(listener, _)| listener.trim() == name);
     mapped.map_or(name, |(_, scheme)| scheme.trim())

@@ -1,6 +1,6 @@
-//! The keys that secure something, and the places where users set them besides a service's file.
+//! Security-sensitive properties, and their overrides from outside a service's config file.
 //!
-//! Invariant: such a key is obeyed or refused wherever it stands, and an empty value opens nothing.
+//! Invariant: such a key is never silently ignored, and an empty value never disables security.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,6 @@ use crate::variables;
 
 type Properties = BTreeMap<String, String>;
 
-/// The beginnings of such keys.
 const BEGINNINGS: [&str; 18] = [
     "access.control.",
     "admin.listeners",
@@ -32,9 +31,9 @@ const BEGINNINGS: [&str; 18] = [
     "resource.extension.class",
     "rest.extension.classes",
 ];
-/// What such a key may have after the prefix of a client.
+/// Substrings that mark a security key after a client prefix.
 const PARTS: [&str; 4] = ["basic.auth.", "sasl.", "security.protocol", "ssl."];
-/// Their empty value closes something, or has its own meaning in Kafka.
+/// Keys whose empty value is restrictive, or has its own meaning in Kafka.
 const MAY_BE_EMPTY: [&str; 7] = [
     "access.control.allow.headers",
     "access.control.allow.methods",
@@ -50,7 +49,7 @@ pub fn secures(key: &str) -> bool {
     BEGINNINGS.iter().any(|start| key.starts_with(start)) || tails.any(|tail| PARTS.iter().any(|part| tail.starts_with(part)))
 }
 
-/// Refuses to lay `above` over `below` if an empty value would remove one that secures something.
+/// Fails if an empty value in `above` would erase a security setting in `below`.
 pub fn check_overlay<'a>(below: &Properties, above: impl IntoIterator<Item = (&'a String, &'a String)>) -> anyhow::Result<()> {
     for (key, _) in above.into_iter().filter(|(key, value)| value.trim().is_empty() && secures(key)) {
         if below.get(key).is_some_and(|value| !value.trim().is_empty()) && !MAY_BE_EMPTY.iter().any(|end| key.ends_with(end)) {
@@ -60,23 +59,22 @@ pub fn check_overlay<'a>(below: &Properties, above: impl IntoIterator<Item = (&'
     Ok(())
 }
 
-/// Lays `above` over `below`, if [`check_overlay`] allows it.
+/// Overrides `below` with `above`, if [`check_overlay`] allows it.
 pub fn overlay(below: &mut Properties, above: Properties) -> anyhow::Result<()> {
     check_overlay(below, &above)?;
     below.extend(above);
     Ok(())
 }
 
-/// Returns the system properties of Java's options that set who may use a REST API, and those that
-/// `is_own` accepts.
+/// Returns the JVM system properties for REST API access, and those that `is_own` accepts.
 pub fn of_java_options(is_own: fn(&str) -> bool) -> anyhow::Result<Properties> {
     let is_access = |name: &str| ["authentication.", "access.control.", "rest.extension."].iter().any(|start| name.starts_with(start));
     let options = JavaOptions::of_process().map_err(anyhow::Error::msg)?.iter();
     Ok(options.filter(|it| is_access(&it.name) || is_own(&it.name)).map(|it| (it.name.clone(), it.value.clone())).collect())
 }
 
-/// Refuses to start without a login if a variable asks for one, and the server does not read its
-/// variables. `prefix` is how they begin, and `advice` says how else to set the key.
+/// Fails if an environment variable with `prefix` enables authentication, but the server would
+/// ignore it and start without. `advice` says how else to set the key.
 pub fn check_unread_variables(prefix: &str, properties: &Properties, advice: &str) -> anyhow::Result<()> {
     let asks = |key: &str, value: &str| {
         matches!(key, "authentication.method" | "authentication.password.file" | "rest.extension.classes")

@@ -1,6 +1,6 @@
 //! Splits `HOST:PORT`. Source: `Utils.getHost`, `Utils.getPort`.
 //!
-//! The caller checks the parts and words the error, because Kafka has another text for each config.
+//! The caller validates the parts, because Kafka has a different error message for each config.
 
 /// Which brackets around a host, as in `[::1]:9092`, are removed. Configs differ in this, and each
 /// keeps accepting what it always has.
@@ -14,8 +14,7 @@ pub enum Brackets {
     Any,
 }
 
-/// Splits an address at its last colon. Returns the host without its brackets, and the port. Either
-/// may be empty.
+/// Splits at the last colon into the host, without brackets, and the port. Either may be empty.
 pub fn split_host_port(address: &str, brackets: Brackets) -> Option<(&str, &str)> {
     let (host, port) = address.rsplit_once(':')?;
     let opened = host.strip_prefix('[').unwrap_or(host);
@@ -27,7 +26,7 @@ pub fn split_host_port(address: &str, brackets: Brackets) -> Option<(&str, &str)
     Some((host, port))
 }
 
-/// Returns whether a host has only the characters that Kafka allows in one. An empty host has.
+/// Returns whether a host contains only characters that Kafka allows. True for an empty host.
 pub fn has_host_characters(host: &str) -> bool {
     host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-%._:".contains(&byte))
 }

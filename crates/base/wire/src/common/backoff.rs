@@ -1,10 +1,10 @@
-//! The pauses between the tries of anything that may fail again. Source: `ExponentialBackoff`.
+//! Exponential backoff for retries. Source: `ExponentialBackoff`.
 
 use std::time::Duration;
 
 use super::random::Random;
 
-/// Pauses that double from a first one to a longest one.
+/// A delay that doubles after each failure, up to a maximum.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     first: Duration,
@@ -21,8 +21,7 @@ impl Backoff {
         self.first.saturating_mul(1u32.checked_shl(failures).unwrap_or(u32::MAX)).min(self.longest)
     }
 
-    /// As [`Backoff::exact`], but up to a fifth is added or taken away at random, so that clients
-    /// that failed together do not return together.
+    /// As [`Backoff::exact`], with 20 % jitter, so that clients do not retry in lockstep.
     pub fn spread(&self, failures: u32, random: &mut Random) -> Duration {
         if self.longest <= self.first {
             return self.longest;

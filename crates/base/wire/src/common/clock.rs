@@ -11,11 +11,10 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 /// A source of time, shared as `Arc<dyn Clock>`.
 pub trait Clock: Send + Sync + 'static {
-    /// Returns the wall-clock time in milliseconds since 1970-01-01T00:00:00Z, which is the time in
-    /// records.
+    /// Returns the wall-clock time in milliseconds since the Unix epoch, as in record timestamps.
     fn now_ms(&self) -> i64;
 
-    /// Returns the milliseconds since an arbitrary moment. It never goes back, so timeouts use it.
+    /// Returns monotonic milliseconds since an arbitrary instant, for timeouts.
     fn monotonic_ms(&self) -> u64;
 }
 

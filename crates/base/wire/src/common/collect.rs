@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Extends every iterator.
+/// Iterator extension methods that collect by insertion.
 pub trait Collect: Iterator + Sized {
     /// Collects pairs into a map. If a key comes twice, the later value wins.
     fn collect_map<K: Ord, V>(self) -> BTreeMap<K, V>

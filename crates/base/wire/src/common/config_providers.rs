@@ -42,15 +42,14 @@ enum Provider {
 /// The providers by name.
 type Providers = BTreeMap<String, Provider>;
 
-/// Replaces the references in all values. Returns a message for each reference that stays
-/// unresolved.
+/// Replaces the references in all values. Returns a message for each unresolved one.
 pub fn resolve(values: &mut BTreeMap<String, String>) -> Result<Vec<String>, ProviderError> {
     resolve_strictly(values, |_| false)
 }
 
-/// As [`resolve`], but fails if a reference stays in a key that `matters`. So it does for `${NAME}`,
-/// which a shell or a template should have replaced. What a provider returns is not looked at, so a
-/// value that really has such a text can come from one.
+/// As [`resolve`], but fails if a key that `matters` keeps an unresolved reference or a `${NAME}`
+/// placeholder of a shell or template. Values from providers are not checked, so a value that
+/// really contains such a string can come from one.
 #[doc(hidden)]
 pub fn resolve_strictly(values: &mut BTreeMap<String, String>, matters: impl Fn(&str) -> bool) -> Result<Vec<String>, ProviderError> {
     let providers = providers(values)?;
@@ -222,8 +221,7 @@ impl<'a> Reference<'a> {
 fn look_up(key: &str, provider: &Provider, reference: &Reference<'_>) -> Result<Option<String>, ProviderError> {
     let failed = |reason: String| ProviderError::Failed { key: key.to_owned(), reason };
     let path = match provider {
-        // The path that is checked must be the one that is read, and through a link `link/..` may
-        // lead elsewhere.
+        // Read exactly the checked path: through a symlink, `link/..` may lead elsewhere.
         Provider::File(Some(_)) | Provider::Directory(Some(_)) => normalized(Path::new(reference.path)),
         _ => PathBuf::from(reference.path),
     };

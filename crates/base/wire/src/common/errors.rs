@@ -1,7 +1,6 @@
 //! Formats errors for people.
 
-/// Returns an error and its causes on one line, without causes that the text before them already
-/// contains. A terminal obeys nothing in it.
+/// Formats an error and its non-redundant causes on one line, with control characters escaped.
 pub fn one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();
     for cause in error.chain() {

@@ -3,12 +3,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Upper bounds in milliseconds, from the time of a page-cache hit to a client's longest usual
-/// timeout.
+/// Bucket bounds in milliseconds, from a page-cache hit to the longest common client timeout.
 const MILLISECONDS: [f64; 18] =
     [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1000.0, 2500.0, 5000.0, 10_000.0, 30_000.0];
 
-/// Counts durations by size.
+/// A histogram of durations.
 #[derive(Debug, Default)]
 pub struct Histogram {
     /// One counter per bound, and one for durations above all bounds. They are not cumulative.
@@ -55,8 +54,7 @@ impl Observations {
         self.sum_ns as f64 / 1e6
     }
 
-    /// Returns the number of observations. It is computed from the buckets, so that both always
-    /// agree.
+    /// Returns the number of observations, summed from the buckets so that both agree.
     pub fn count(&self) -> u64 {
         self.buckets.iter().sum()
     }
@@ -80,8 +78,7 @@ impl Observations {
         later
     }
 
-    /// Adds observations of zero length until there are `count`, for callers that did not record
-    /// those.
+    /// Pads to `count` with zero durations, for callers that skip recording those.
     pub fn with_zeros(mut self, count: u64) -> Observations {
         self.buckets[0] += count.saturating_sub(self.count());
         self
@@ -136,8 +133,7 @@ mod tests {
 
     #[test]
     fn quantiles_are_estimated_within_a_bucket() {
-        // There are 90 durations in the bucket from 0.5 to 1 ms, and 10 in the one from 50 to 100
-        // ms.
+        // 90 durations in the 0.5 to 1 ms bucket, and 10 in the 50 to 100 ms bucket.
         let read = observed(std::iter::repeat_n(900, 90).chain(std::iter::repeat_n(80_000, 10))).read();
         assert!((read.quantile(0.5) - (0.5 + 0.5 * 50.0 / 90.0)).abs() < 1e-9, "{}", read.quantile(0.5));
         assert!((read.quantile(0.95) - 75.0).abs() < 1e-9, "{}", read.quantile(0.95));

@@ -1,16 +1,13 @@
-//! Decides how many histories the model tests play, and with which seeds: thousands in a normal
-//! run, millions on request.
+//! Runs randomized model tests. A history is one seeded random sequence of operations.
 //!
 //! `OTTLA_HISTORIES` sets the number for each model, and `OTTLA_SEED` the first seed, which is 0 by
 //! default. Every test that plays histories has `histories` in its name, so one filter runs them
 //! all.
 //!
-//! Invariant: a history depends on its seed alone, so the seed of a failure is enough to reproduce
-//! it.
+//! Invariant: a history depends only on its seed, which therefore reproduces a failure.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// The seeds of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Seeds {
     first: u64,
@@ -27,14 +24,14 @@ impl Seeds {
     fn play(self, test: &str, mut history: impl FnMut(u64)) {
         for seed in self.first..self.first.saturating_add(self.count) {
             let played = catch_unwind(AssertUnwindSafe(|| history(seed)));
-            assert!(played.is_ok(), "the history above fails again by: OTTLA_SEED={seed} OTTLA_HISTORIES=1 cargo test --lib {test}");
+            assert!(played.is_ok(), "to reproduce the failure above: OTTLA_SEED={seed} OTTLA_HISTORIES=1 cargo test --lib {test}");
         }
     }
 }
 
-/// Plays `history` with one seed after the other, `usual` times unless the environment sets another
-/// number. A failure says how to reproduce it with `test`, the test's name. Returns false if fewer
-/// than `usual` were played, so that not everything can be expected to happen in them.
+/// Runs `history` with `usual` consecutive seeds, unless the environment overrides the count. A
+/// failure prints how to reproduce the test named `test`. Returns false if fewer than `usual` ran,
+/// so that the caller can skip coverage assertions.
 pub fn play(test: &str, usual: u64, history: impl FnMut(u64)) -> bool {
     let seeds = Seeds::wanted(usual, |name| std::env::var(name).ok());
     seeds.play(test, history);

@@ -1,8 +1,6 @@
-//! Makes text that somebody else chose inert: no terminal obeys it, no shell expands it, and no
-//! spreadsheet computes it.
+//! Escapes untrusted text for terminals, shells and spreadsheets.
 //!
-//! Any client may choose the name of a group, a client id or the bytes of a record, and an
-//! administrator will look at them.
+//! Clients choose the group names, client ids and record bytes that administrators view.
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -23,8 +21,7 @@ fn push_escape(out: &mut String, character: char) {
     }
 }
 
-/// Replaces the characters that a terminal obeys by escapes such as `\u001b`, except for those in
-/// `kept`.
+/// Replaces terminal control characters with escapes such as `\u001b`, except those in `kept`.
 pub fn escaped<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
     let needs_escape = |character: char| is_obeyed(character) && !kept.contains(&character);
     if !text.contains(needs_escape) {
@@ -37,13 +34,12 @@ pub fn escaped<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
     out.into()
 }
 
-/// Returns a message as one line that a terminal only shows. Tabs stay.
+/// Escapes line breaks and other terminal control characters, except tabs.
 pub fn line(text: &str) -> Cow<'_, str> {
     escaped(text, &['\t'])
 }
 
-/// Returns the text as one word of a command that users paste into a shell, in quotes if it needs
-/// them.
+/// Returns the string as one shell word, quoted if necessary.
 pub fn shell_word(text: &str) -> String {
     // In zsh, a word that begins with `=` stands for the path of a program.
     let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "-_.,:=/@".contains(letter)) && !text.starts_with('=');
@@ -76,8 +72,8 @@ fn is_blank(character: char) -> bool {
     character.is_whitespace() || character == '\u{feff}'
 }
 
-/// Returns a name as the text of a spreadsheet's cell. A name that a spreadsheet would compute, or
-/// that would not survive in a line of CSV, gets an apostrophe in front and escapes inside.
+/// Escapes a name for a CSV cell. A name that looks like a formula, or would not survive CSV
+/// parsing, gets a leading apostrophe and escapes.
 pub fn cell(name: &str) -> Cow<'_, str> {
     let is_formula = name.trim_start_matches('\'').starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
     let looks_escaped = name.starts_with('\'') && name.contains('\\');
@@ -96,7 +92,7 @@ pub fn cell(name: &str) -> Cow<'_, str> {
     text.into()
 }
 
-/// Returns the name for which [`cell`] returns this text. Any other text stands for itself.
+/// The inverse of [`cell`]. Any other string is returned unchanged.
 pub fn name_in_cell(text: &str) -> String {
     text.strip_prefix('\'').and_then(unescaped).filter(|name| cell(name) == text).unwrap_or_else(|| text.to_owned())
 }

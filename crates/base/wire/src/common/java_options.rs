@@ -22,7 +22,7 @@ pub const VARIABLES: [&str; 10] = [
 
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// The options of a process that runs a service with a variable of its own.
+/// The options including a service-specific variable, such as `KSQL_OPTS`.
 static ADOPTED: OnceLock<Result<JavaOptions, String>> = OnceLock::new();
 
 pub(crate) fn adopt(variable: &'static str) {

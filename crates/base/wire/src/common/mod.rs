@@ -1,7 +1,6 @@
-//! Helpers that every other module may use and that use none of them: time, random numbers,
-//! identifiers, measurements, and text as people and Java write it (files in any encoding, property
-//! files and the references in them, regular expressions, misspelt names). [`placement`] serves the
-//! controller, and the tool that plans in its place.
+//! Basic helpers: time, random numbers, ids, histograms, text encodings, properties files, config
+//! providers, regular expressions and spelling suggestions. [`placement`] is shared by the
+//! controller and the reassignment tool.
 //!
 //! Invariant: code that makes decisions or stores data gets the time and random numbers only from
 //! here, so that tests can control both ([`clock::ManualClock`], a seeded [`random::Random`]).

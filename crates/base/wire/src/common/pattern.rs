@@ -41,8 +41,8 @@ impl Pattern {
         if self.is_whole { self.regex.matches(text) } else { self.regex.is_found_in(text) }.map_err(too_slow)
     }
 
-    /// Returns the places where the expression matches, from left to right, without an empty one
-    /// directly behind another. After bytes that are not UTF-8, look-around may miss a match.
+    /// Returns the byte ranges of the matches, from left to right, without an empty one directly
+    /// behind another. After bytes that are not UTF-8, look-around may miss a match.
     pub fn find_all(&self, text: &[u8]) -> Result<Vec<Range<usize>>, PatternError> {
         if self.is_whole {
             return Ok(self.is_match_in(text)?.then_some(0..text.len()).into_iter().collect());

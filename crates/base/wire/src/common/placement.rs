@@ -1,6 +1,5 @@
-//! Where the replicas of new partitions go: spread over racks, then over the brokers of a rack,
-//! unfenced ones first, the leader never on a fenced one. Starts at a random place, so that many
-//! small topics spread too.
+//! Replica placement for new partitions: striped over racks, then brokers, unfenced ones first. The
+//! leader is never fenced. A random start spreads small topics too.
 //!
 //! Source: Kafka's `StripedReplicaPlacer`.
 
@@ -29,7 +28,7 @@ impl Brokers {
         self.offset = random.below(self.ids.len() as u64) as usize;
     }
 
-    /// The next broker of this round; every round begins one further.
+    /// Returns this round's next broker. Each round starts one broker later.
     fn next(&mut self, round: usize) -> Option<i32> {
         if self.ids.is_empty() {
             return None;
@@ -95,8 +94,7 @@ pub fn place(
         rack.fenced.start(random);
     }
     let mut offset = random.below(racks.len() as u64) as usize;
-    // Differs: the rounds never count from 0 again, so that no list mistakes a new round for one it
-    // took part in.
+    // Differs: the round counter is never reset, so no list confuses a new round with an old one.
     let (mut round, mut since_shuffle) = (0, 0);
     let mut placements = Vec::with_capacity(partitions);
     for _ in 0..partitions {
@@ -128,7 +126,7 @@ fn place_one(racks: &mut [Rack], offset: usize, round: usize, replication_factor
         }
         first = (first + 1) % count;
     }
-    // The rack of the leader sits out once.
+    // Skip the leader's rack once.
     let mut skip = Some(first);
     let mut index = offset;
     while replicas.len() < replication_factor {

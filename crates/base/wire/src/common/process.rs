@@ -1,4 +1,4 @@
-//! What this process must know about itself, and Linux and macOS tell in different ways.
+//! Information about the current process, on both Linux and macOS.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -15,8 +15,8 @@ pub fn program() -> io::Result<PathBuf> {
     if cfg!(target_os = "linux") { Ok(path) } else { path.canonicalize() }
 }
 
-/// Returns whether this process may listen for SIGHUP. It may not if `nohup` has started it, because
-/// listening ends the ignoring. If that is unknown, the signal also keeps the effect that it has.
+/// Returns whether this process may handle SIGHUP. It may not under `nohup`, or if that is unknown,
+/// because installing a handler would stop the signal from being ignored.
 pub fn may_listen_for_hang_up() -> bool {
     static IS_IGNORED: LazyLock<Option<bool>> = LazyLock::new(|| is_ignored_by_status().or_else(is_ignored_by_child));
     *IS_IGNORED == Some(false)

@@ -43,8 +43,7 @@ pub struct ParsePropertiesError {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PropertiesFile {
     pub properties: BTreeMap<String, String>,
-    /// One line each, without the file's name. They name keys but never values, which may be
-    /// secrets.
+    /// One line each, without the file name. They never contain values, which may be secrets.
     pub warnings: Vec<String>,
 }
 
@@ -128,8 +127,7 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Returns the text of a line from its first non-blank character on, and whether it was read as
-/// Latin-1.
+/// Decodes a line without its leading blanks. Also returns whether it was read as Latin-1.
 fn decode(line: &[u8]) -> (Cow<'_, str>, bool) {
     let blank = line.iter().take_while(|byte| matches!(byte, b' ' | b'\t' | b'\x0c')).count();
     let line = &line[blank..];
@@ -144,8 +142,7 @@ fn ends_with_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|&byte| byte == b'\\').count() % 2 == 1
 }
 
-/// Splits at the first unescaped `=`, `:` or blank. Blanks around an `=` or `:` belong to neither
-/// side.
+/// Splits at the first unescaped `=`, `:` or blank, dropping blanks around the separator.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line
@@ -176,8 +173,7 @@ fn unescape(text: &str) -> Option<String> {
                     if hex.len() != 4 || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
                         return None;
                     }
-                    // Collected as UTF-16, because a character outside the basic plane is written
-                    // as two escapes.
+                    // Collect UTF-16 units, because a surrogate pair is written as two escapes.
                     units.push(u16::from_str_radix(&hex, 16).ok()?);
                     continue;
                 }

@@ -1,5 +1,4 @@
-//! A small seeded random number generator (xoshiro256**, Blackman and Vigna 2018), not suitable for
-//! secrets.
+//! A small seeded, non-cryptographic generator (xoshiro256**, Blackman and Vigna 2018).
 //!
 //! Invariant: the same seed leads to the same sequence on every machine.
 

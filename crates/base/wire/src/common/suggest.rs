@@ -1,11 +1,9 @@
 //! Finds the known name that is most similar to a misspelt one, for "did you mean".
 
-/// Returns the number of insertions, deletions, replacements and swaps of neighbours that turn one
-/// word into another.
+/// Returns the edit distance, counting a swap of adjacent characters as one edit.
 fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    // The first row and column hold the cost of building a word from nothing. The rest is filled
-    // below.
+    // The first row and column are the distances from the empty string.
     let mut rows: Vec<Vec<usize>> = (0..=a.len()).map(|i| (i..=i + b.len()).collect()).collect();
     for i in 1..=a.len() {
         for j in 1..=b.len() {
@@ -20,8 +18,7 @@ fn distance(a: &str, b: &str) -> usize {
     rows[a.len()][b.len()]
 }
 
-/// Returns the known name most similar to `name` if it is similar enough for a typo, and the first
-/// of several equal ones.
+/// Returns the known name closest to `name`, if close enough for a typo. Ties go to the first.
 pub fn closest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     closest_of(name, &mut known.into_iter())
 }
@@ -30,8 +27,7 @@ fn closest_of<'a>(name: &str, known: &mut dyn Iterator<Item = &'a str>) -> Optio
     let lower = name.to_lowercase();
     let allowed = (name.chars().count() / 3).clamp(1, 4);
     known
-        // A name of a very different length is not a typo, and skipping it saves computing its
-        // table.
+        // Skip the distance computation for names of very different length.
         .filter(|candidate| candidate.chars().count().abs_diff(name.chars().count()) <= allowed)
         .map(|candidate| (distance(&lower, &candidate.to_lowercase()), candidate))
         .filter(|&(distance, _)| distance <= allowed)

@@ -11,7 +11,7 @@ use std::io::{self, Read};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Encoding {
-    /// UTF-8, or another encoding that extends ASCII, which the bytes must show.
+    /// UTF-8 or another ASCII superset, to be determined from the content.
     Bytes,
     Utf16LittleEndian,
     Utf16BigEndian,
@@ -25,8 +25,7 @@ impl Encoding {
             [0xef, 0xbb, 0xbf, ..] => Some((Encoding::Bytes, 3)),
             [0xff, 0xfe, ..] => Some((Encoding::Utf16LittleEndian, 2)),
             [0xfe, 0xff, ..] => Some((Encoding::Utf16BigEndian, 2)),
-            // Text contains no NUL, so next to another character it is the empty half of a UTF-16
-            // unit.
+            // Text contains no NUL, so this is the high byte of a UTF-16 unit.
             [1..=0xff, 0, ..] => Some((Encoding::Utf16LittleEndian, 0)),
             [0, 1..=0xff, ..] => Some((Encoding::Utf16BigEndian, 0)),
             [] | [0xef | 0xfe | 0xff | 0] | [0xef, 0xbb] if !is_all => None,
@@ -96,8 +95,7 @@ pub fn lines(text: &str) -> impl Iterator<Item = &str> {
 /// Removes the byte order mark of a text stream and converts UTF-16 to UTF-8. Bytes of other
 /// encodings pass unchanged, so a caller that accepts Latin-1 too calls [`decode`] for each line.
 ///
-/// It never waits for more bytes than it needs, so input from a terminal or a pipe is available at
-/// once.
+/// It never waits for unneeded bytes, so input from a terminal or pipe is available at once.
 pub struct Utf8Reader<R> {
     input: R,
     /// `None` until the first bytes have arrived.

@@ -23,8 +23,7 @@ pub fn validate(name: &str) -> Result<(), String> {
     let reason = match name {
         "" => "the empty string is not allowed".to_owned(),
         "." | ".." => format!("'{name}' is not allowed"),
-        // Java counts UTF-16 units. Names with other than one-byte characters are refused below
-        // anyway.
+        // Java counts UTF-16 units. Non-ASCII names are rejected below anyway.
         _ if name.encode_utf16().count() > MAX_LENGTH => {
             format!("the length of '{name}' is longer than the max allowed length {MAX_LENGTH}")
         }

@@ -26,7 +26,7 @@ pub fn by_topic<K: Ord, T>(entries: impl IntoIterator<Item = (K, T)>) -> BTreeMa
     topics
 }
 
-/// Returns each partition with what `value` says about it.
+/// Pairs each partition with the result of `value` for it.
 pub fn with_each<T>(
     partitions: impl IntoIterator<Item = TopicPartition>,
     value: impl Fn(&TopicPartition) -> T,

@@ -22,8 +22,7 @@ impl Uuid {
         Uuid(value.to_be_bytes())
     }
 
-    /// Returns a version 4 id whose text does not begin with `-`, so that tools do not mistake it
-    /// for a flag.
+    /// Returns a version 4 id that does not start with `-`, which would look like a flag.
     pub fn random(random: &mut Random) -> Uuid {
         loop {
             let mut bytes = [0; 16];

@@ -1,9 +1,9 @@
 //! The names of the topic configs with which a broker checks records against their schemas.
 
-/// The switch, the subject name strategy and the mode of keys.
+/// The configs for record keys: whether to validate, the subject name strategy and the mode.
 pub const OF_KEYS: [&str; 3] = ["confluent.key.schema.validation", "confluent.key.subject.name.strategy", "key.schema.validation.mode"];
 
-/// The switch, the subject name strategy and the mode of values.
+/// The configs for record values, in the same order as for keys.
 pub const OF_VALUES: [&str; 3] =
     ["confluent.value.schema.validation", "confluent.value.subject.name.strategy", "value.schema.validation.mode"];
 

@@ -1,5 +1,4 @@
-//! The terms of access control: types of resources, patterns, operations and permissions, with
-//! their codes in the wire format.
+//! ACL resource types, pattern types, operations and permissions, with their wire codes.
 //!
 //! Source: `ResourceType`, `PatternType`, `AclOperation`, `AclPermissionType`,
 //! `AclEntry.supportedOperations`.
@@ -37,8 +36,7 @@ macro_rules! words {
                 }
             }
 
-            /// Returns the value with this name in any case, with or without underscores, such as
-            /// `ClusterAction` or `cluster_action`.
+            /// Parses a name, ignoring case and underscores: `ClusterAction` or `cluster_action`.
             pub fn parse(text: &str) -> Option<$type> {
                 let plain = |text: &str| text.replace('_', "").to_ascii_uppercase();
                 $type::ALL.iter().copied().find(|it| plain(it.name()) == plain(text))
@@ -112,7 +110,7 @@ words! {
 }
 
 impl ResourceType {
-    /// The operations that can be allowed on a resource of this type, besides all of them together.
+    /// Returns the operations that apply to this resource type, excluding `All`.
     pub fn operations(self) -> &'static [AclOperation] {
         use AclOperation::*;
         match self {

@@ -430,8 +430,7 @@ impl Writer {
         Writer::default()
     }
 
-    /// Returns a writer that reserves space for a frame's length, which [`Writer::finish_frame`]
-    /// fills in.
+    /// Returns a writer with a length placeholder, which [`Writer::finish_frame`] fills in.
     pub(super) fn for_frame() -> Writer {
         let mut copied = Vec::with_capacity(FRAME_CAPACITY);
         copied.resize(FRAME_LENGTH_BYTES, 0);
@@ -598,7 +597,7 @@ impl Writer {
     /// Writes the tagged fields: `known` (ascending, already encoded), merged with the fields that
     /// were unknown when the structure was read.
     pub fn tagged_fields(&mut self, known: &[TaggedField], unknown: &TaggedFields) {
-        // This is the usual case.
+        // Fast path: no tagged fields.
         if known.is_empty() && unknown.is_empty() {
             return self.uvarint(0);
         }

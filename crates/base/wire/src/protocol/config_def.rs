@@ -26,8 +26,7 @@ impl Value {
     /// Parses a text that the caller has trimmed. Kafka does that with Java's `trim`.
     pub fn parse(config_type: ConfigType, trimmed: &str) -> Result<Value, String> {
         let not_a_number = || format!("Not a number of type {}", config_type.name());
-        // Both parsers accept a leading plus. Java's accepts digits of other scripts too, and
-        // Rust's does not.
+        // Both parsers accept a leading plus, but only Java's accepts non-ASCII digits.
         let integer = |min: i64, max: i64| match trimmed.parse() {
             Ok(number) if (min..=max).contains(&number) => Ok(Value::Integer(number)),
             _ => Err(not_a_number()),
@@ -45,7 +44,6 @@ impl Value {
         }
     }
 
-    /// Returns what a validator sees of this value.
     pub fn as_scalar(&self) -> Scalar<'_> {
         match self {
             Value::Null => Scalar::Null,
@@ -71,8 +69,7 @@ impl Display for Value {
     }
 }
 
-/// Splits a list at its commas and trims the elements. An empty text is an empty list, but an empty
-/// element between commas counts.
+/// Splits at commas and trims. An empty string is an empty list, but empty elements are kept.
 fn parse_list(trimmed: &str) -> Vec<String> {
     if trimmed.is_empty() {
         return Vec::new();
@@ -87,7 +84,7 @@ fn parse_list(trimmed: &str) -> Vec<String> {
     trimmed.split(',').enumerate().map(element).collect()
 }
 
-/// What a [`Validator`] sees of a value.
+/// A borrowed view of a value, for a [`Validator`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scalar<'a> {
     Null,

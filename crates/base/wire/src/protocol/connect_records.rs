@@ -1,9 +1,8 @@
-//! Tells the records that Connect's workers write for themselves from those of users.
+//! Distinguishes Connect's internal config and status records from user records.
 //!
-//! Workers take any name for their topics, and those may have copies, so the form of a record
-//! decides. A user's record that is taken for a worker's gets hidden or changed, so the whole form
-//! must fit, or else the record must name a connector's class. The key decides first, which makes
-//! the answer quick for most records.
+//! Internal topics can have any name and may be mirrored, so a record's shape decides. A false
+//! positive would hide or change a user's record, so the whole shape must match, or the record must
+//! name a connector class. The key is checked first, which is fast for most records.
 //!
 //! Source: `KafkaConfigBackingStore`, `KafkaStatusBackingStore`.
 
@@ -12,7 +11,7 @@ use std::collections::BTreeMap;
 use serde_json::value::RawValue;
 
 const STATES: [&str; 7] = ["UNASSIGNED", "RUNNING", "PAUSED", "FAILED", "DESTROYED", "RESTARTING", "STOPPED"];
-/// How the classes of Connect's plugins end, and most of their aliases.
+/// The suffixes of Connect's plugin class names and of most aliases.
 const PLUGIN_ENDINGS: [&str; 4] = ["Connector", "Task", "Source", "Sink"];
 const COMMON_SETTINGS: [&str; 5] = ["name", "tasks.max", "topic", "topics", "topics.regex"];
 
@@ -31,7 +30,7 @@ fn is_envelope(outer: &Members<'_>) -> bool {
     outer.keys().eq(["payload", "schema"])
 }
 
-/// Returns the objects in which a worker may look for a value's members.
+/// Returns the JSON objects in which a worker may look for a value's fields.
 fn levels<'a>(outer: &Members<'a>) -> impl Iterator<Item = Members<'a>> {
     outer.get("payload").and_then(|&it| members(it.get().as_bytes())).into_iter().chain([outer.clone()])
 }
@@ -45,11 +44,10 @@ fn is_config_key(key: &[u8]) -> bool {
     key.starts_with(b"connector-") || key.starts_with(b"task-")
 }
 
-/// Returns the config of a connector or a task, in the order of its keys. A value that is not a
-/// string is `None`.
+/// Returns a connector's or task's config. Non-string values are `None`.
 ///
-/// A record that somebody has restored by hand may have further members or numbers, and workers
-/// obey it all the same. So a record counts if it names a class and has two more signs of a config.
+/// Workers also apply manually restored records with extra fields or numeric values. So a record
+/// matches if it names a class and has two more signs of a config.
 pub fn config(key: &[u8], value: &[u8]) -> Option<BTreeMap<String, Option<String>>> {
     let connector = key.strip_prefix(b"connector-");
     let outer = (connector.is_some() || is_task_key(key)).then(|| members(value))??;
@@ -90,8 +88,8 @@ pub fn is_state(key: &[u8], value: &[u8]) -> bool {
     (key.starts_with(b"status-connector-") || key.starts_with(b"status-task-")) && payload(value).is_some_and(has_state)
 }
 
-/// Returns whether a worker that read this record might obey it. Workers ignore further members, so
-/// this holds for more records than those that they write.
+/// Returns whether a worker might apply this record. Workers ignore extra fields, so this matches
+/// more records than they write.
 pub fn may_configure(key: &[u8], value: &[u8]) -> bool {
     let is_obeyed = |inner: Members<'_>| {
         let config = inner.get("properties").and_then(|it| members(it.get().as_bytes())).unwrap_or_default();

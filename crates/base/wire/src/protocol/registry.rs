@@ -1,4 +1,4 @@
-//! Access to messages by their name at run time.
+//! Looks up message types by name at run time.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -30,7 +30,6 @@ impl<M: Message> AnyMessage for M {
     }
 }
 
-/// Returns the entry of a message type.
 pub(crate) const fn entry<M: Message>() -> Entry {
     Entry {
         name: M::NAME,

@@ -1,18 +1,18 @@
-//! What a broker tells `ottla health` about the services of `ottla serve --with`. Kafka's protocol
-//! has no field for that, so it travels as JSON in a tagged field of DescribeLogDirs' response, which
-//! a broker adds only for a client that asks for its report on damage.
+//! The status of co-located services (`ottla serve --with`), for `ottla health`. It is JSON in a
+//! tagged field of the DescribeLogDirs response, added only if the client requests the damage
+//! report.
 
 use serde_json::{Value, json};
 
 use super::codec::{TaggedField, TaggedFields};
 
-/// It follows the tag of the report on damage.
+/// The tag after that of the damage report.
 const TAG: u32 = 10_001;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     Running,
-    /// Its process exists, but does not answer the node.
+    /// The process is running, but does not respond to the node.
     Silent,
     /// Its process has ended, and the next one is not ready yet.
     Restarting,
@@ -25,7 +25,7 @@ pub struct ServiceReport {
     /// As in `--with`.
     pub name: String,
     pub state: State,
-    /// How often its process has ended since the node's start.
+    /// The number of times the process has exited since the node started.
     pub ends: u64,
     /// When it last ended, in milliseconds since the epoch, and why.
     pub last_end: Option<(i64, String)>,

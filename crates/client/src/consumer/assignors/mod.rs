@@ -39,8 +39,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Returns a sort key. Static members come first, by instance id, and the others follow by
-    /// member id.
+    /// Returns a sort key: static members first, by instance id, then the others by member id.
     fn order(&self) -> (bool, &str) {
         match &self.group_instance_id {
             Some(instance) => (false, instance),

@@ -21,7 +21,7 @@ struct Topic<'a> {
     unassigned: BTreeSet<usize>,
     assigned: BTreeMap<&'a str, usize>,
     each: usize,
-    /// How many members can still get one more.
+    /// The number of members that can still get an extra partition.
     extras: usize,
 }
 

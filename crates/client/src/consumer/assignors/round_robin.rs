@@ -1,5 +1,4 @@
-//! `roundrobin`: the members take turns and get all partitions in order. A member that has not
-//! subscribed to a topic is skipped.
+//! `roundrobin`: assigns partitions to members in rotation, skipping those not subscribed.
 //!
 //! Source: `RoundRobinAssignor`.
 

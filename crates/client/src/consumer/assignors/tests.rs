@@ -1,5 +1,4 @@
-//! Cases from Kafka's own assignors: random groups, with several rebalances in a row for the sticky
-//! assignors.
+//! Cases from Kafka's assignors: random groups, with repeated rebalances for the sticky ones.
 
 use ottla_wire::internal::SharedSort;
 use serde_json::Value;

@@ -51,13 +51,13 @@ impl Driver {
             Answered::Full | Answered::Incremental => {}
             Answered::Throttled => return,
             Answered::Forgotten => {
-                tracing::debug!("the broker has forgotten the fetch session");
+                tracing::debug!("the broker has evicted the fetch session");
                 return;
             }
             Answered::Odd => return self.fetch_failed(&asked, &ErrorCode::UnknownTopicId.into()),
             Answered::Refused(code) => {
-                // Any error of the broker as a whole may be temporary.
-                tracing::warn!(error = code.name(), "a broker refused a fetch: trying again");
+                // Any top-level error may be transient.
+                tracing::warn!(error = code.name(), "the broker rejected a fetch; retrying");
                 return self.fetch_failed(&asked, &code.into());
             }
         }
@@ -73,10 +73,10 @@ impl Driver {
         }
         let shared = Arc::clone(&self.shared);
         let mut errors = Vec::new();
-        // A caller must not see the records of one partition without those that came with them.
+        // Publish all partitions of a response atomically, under one lock.
         let (mut state, now) = (shared.state(), Instant::now());
         for asked in asked {
-            // In a session, the response only contains partitions with news.
+            // An incremental fetch response omits unchanged partitions.
             let data = by_partition.remove(&asked.partition);
             if let Some(assigned) = state.current(&asked.partition, asked.serial) {
                 assigned.answered_at = data.as_ref().is_none_or(|data| data.error_code == 0).then_some(now);
@@ -156,8 +156,7 @@ fn take_answer(shared: &Shared, state: &mut State, asked: &Asked, data: Partitio
         }
         ErrorCode::OffsetOutOfRange => {
             if assigned.waiting > 0 {
-                // The caller gets the waiting records first; the next fetch will return this error
-                // again.
+                // Deliver the buffered records first; the next fetch will return this error again.
                 assigned.back_off(pause);
                 return Ok(());
             }

@@ -1,5 +1,4 @@
-//! Finds a partition's position: the committed offset, or a reset. Also checks whether the leader's
-//! log still contains the records that were read.
+//! Initializes positions from committed offsets or by a reset, and detects log truncation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -191,8 +190,7 @@ impl Driver {
     }
 }
 
-/// Asks the leader where its log ends for the epochs of the positions. Returns `None` if consumers
-/// cannot ask this broker.
+/// Sends OffsetForLeaderEpoch. Returns `None` if the broker is too old to serve it to consumers.
 pub(super) async fn ask_epochs(shared: &Shared, leader: i32, asked: &[Asked]) -> Result<Option<OffsetForLeaderEpochResponse>, ClientError> {
     let connection = shared.cluster.connection(leader, Use::General).await?;
     let version = match connection.version_of::<OffsetForLeaderEpochRequest>() {

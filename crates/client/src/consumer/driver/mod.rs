@@ -1,13 +1,12 @@
-//! The task that finds positions and fetches records in advance.
+//! The consumer's background task, which resolves positions and prefetches records.
 //!
 //! Whenever something has changed, it checks what each assigned partition needs, and starts it:
 //! metadata, the committed offset, a reset, a validation, or a fetch together with the other
 //! partitions of the same leader.
 //!
-//! Invariants: there is one fetch at a time for each broker. While [`MAX_WAITING`] responses of a
-//! partition wait, neither that partition nor any other of its leader is fetched, because the
-//! broker could hold such a fetch back for partitions that have no new records. For a caller that
-//! chooses the partition it takes, the others are fetched then, but without waiting.
+//! Invariants: one fetch at a time per broker. While a partition has [`MAX_WAITING`] buffered
+//! responses, nothing is fetched from its leader, which could park a fetch for idle partitions. If
+//! the caller polls by partition, the others are still fetched, but with no wait.
 //!
 //! Source: `Fetcher`, `OffsetsRequestManager`, `AbstractFetch`; KIP-227, KIP-320, KIP-516 (topic
 //! ids), KIP-951.
@@ -53,7 +52,6 @@ struct Asked {
     end_offset: Option<i64>,
 }
 
-/// The result of a job.
 enum JobResult {
     Metadata { names: Option<BTreeSet<String>>, result: Result<MetadataResponse, ClientError> },
     Committed { asked: Vec<Asked>, result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> },
@@ -76,15 +74,14 @@ impl Asked {
         }
     }
 
-    /// Returns whether the request went to a leader, or was about a topic, that has a successor by
-    /// now.
+    /// Returns whether the leader has changed or the topic was recreated since the request.
     fn is_overtaken(&self, assigned: &Assigned) -> bool {
         let by_leader = self.leader_epoch >= 0 && assigned.leader.is_some_and(|(_, epoch)| epoch > self.leader_epoch);
         by_leader || (!self.topic_id.is_zero() && self.topic_id != assigned.topic_id)
     }
 }
 
-/// What the assigned partitions need next, by the broker that has it.
+/// The next requests for the assigned partitions, grouped by broker.
 #[derive(Default)]
 struct Plan {
     /// Topics whose metadata is missing, too old or without a leader.
@@ -95,7 +92,7 @@ struct Plan {
     places: BTreeMap<i32, Vec<(Asked, Place)>>,
     validations: BTreeMap<i32, Vec<Asked>>,
     fetches: BTreeMap<i32, Vec<Asked>>,
-    /// Brokers that get no fetch until the caller has got more of their responses.
+    /// Brokers that get no fetch until the caller has consumed their buffered responses.
     full: HashSet<i32>,
     /// Partitions without an offset for which there is no reset policy.
     without_offset: Vec<TopicPartition>,
@@ -103,14 +100,13 @@ struct Plan {
     next: Option<Instant>,
 }
 
-/// A fetch in flight.
 struct Flight {
     /// The serials of its partitions, if a new partition may interrupt it.
     serials: Option<HashSet<u64>>,
     interrupt: Arc<Notify>,
 }
 
-/// How often partitions without lag are fetched while the caller leaves others waiting.
+/// The fetch interval for caught-up partitions while other partitions' buffers are full.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 struct Driver {
@@ -162,13 +158,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
     driver.end_sessions().await;
     if shared.settings.is_taken_by_partition {
-        // Such a reader is only dropped, and a broker would hold its last fetch for long.
+        // A partition reader is never closed, so end the fetch that the broker has parked.
         shared.cluster.close();
     }
 }
 
-/// The time limit for telling brokers that their sessions have ended. Without this the sessions
-/// expire.
+/// The timeout for closing fetch sessions. Those that stay open expire on the broker.
 const FAREWELL: Duration = Duration::from_millis(100);
 
 impl Driver {
@@ -191,7 +186,7 @@ impl Driver {
         self.shared.cluster.backoff().pause(failures)
     }
 
-    /// Starts all jobs that can be started. Returns the time by which to look again.
+    /// Starts all jobs that are ready. Returns the next wake-up time.
     fn start_jobs(&mut self) -> Instant {
         let now = Instant::now();
         let shared = Arc::clone(&self.shared);
@@ -272,7 +267,7 @@ impl Driver {
             let shared = Arc::clone(&shared);
             let mut session = self.sessions.remove(&broker).unwrap_or_default();
             if lacks_lag {
-                // Only a full fetch is answered for a partition that has no news.
+                // Only a full fetch response includes unchanged partitions.
                 session.failed();
             }
             self.jobs.spawn(async move {
@@ -283,8 +278,7 @@ impl Driver {
         next
     }
 
-    /// Requests the metadata of topics without a known leader, of a subscription's topics, and of
-    /// topics whose metadata is too old.
+    /// Requests metadata for subscribed topics, and for those that are leaderless or stale.
     fn ask_metadata(&mut self, subscription: &Subscription, mut wanted: BTreeSet<String>, now: Instant) -> Instant {
         let max_age = self.shared.settings.metadata_max_age;
         let subscribed = match subscription {
@@ -359,8 +353,8 @@ impl Driver {
                         failed = true;
                     } else if code.is_error() {
                         tracing::warn!("Error while fetching metadata: {{{name}={}}}", code.name());
-                        // Other errors may be temporary, for example a policy that does not allow
-                        // the broker to create the topic yet.
+                        // Other errors may be transient, such as a policy that blocks
+                        // auto-creation.
                         let is_final = matches!(code, ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed);
                         if is_final && names.is_some() {
                             self.shared.fail(ClientError::from(code).into());
@@ -384,8 +378,7 @@ impl Driver {
                 };
             }
         }
-        // The pause also applies after a success, because what is still missing was missing a
-        // moment ago.
+        // Back off after a success too: an immediate retry would find the same topics missing.
         let pause = self.pause(if failed { self.metadata_failures } else { 0 });
         self.metadata_failures = if failed { self.metadata_failures.saturating_add(1) } else { 0 };
         self.metadata_retry_at = Some(Instant::now() + pause);
@@ -398,7 +391,7 @@ impl Driver {
         state.group_topics.contains(topic) && !state.subscription.covers(topic)
     }
 
-    /// Forgets the cached data that an error shows to be wrong.
+    /// Invalidates the cached metadata that an error shows to be stale.
     fn recover(&self, error: &ClientError, topic: Option<&str>) {
         let cluster = &self.shared.cluster;
         match (error.recovery(), topic, &self.shared.settings.group_id) {
@@ -438,7 +431,7 @@ impl Plan {
         }
     }
 
-    /// Adds what one partition needs, and marks it as requested.
+    /// Adds a partition's next request to the plan, and marks it as in flight.
     fn add(&mut self, shared: &Shared, metadata: &Metadata, partition: &TopicPartition, assigned: &mut Assigned, now: Instant) {
         let settings = &shared.settings;
         if let Some(at) = assigned.retry_at.filter(|at| *at > now) {
@@ -471,15 +464,13 @@ impl Plan {
             return;
         }
         let unchecked = assigned.offset_epoch.is_some() && epoch >= 0 && assigned.checked_epoch != Some(epoch);
-        // Only records that the caller has got can be validated by their epoch, so the waiting
-        // ones come first.
+        // Only delivered records can be validated by epoch, so drain the buffer first.
         if unchecked && assigned.waiting == 0 {
             assigned.need = Need::Validation;
             self.validations.entry(leader).or_default().push(Asked::new(partition, assigned, epoch));
             assigned.asked = true;
         } else if assigned.paused || unchecked || !assigned.is_readable() {
-            // There is nothing to request until the partition is resumed, the caller has got the
-            // waiting records, or the rebalance is over.
+            // Wait until the partition is resumed, its buffer drains or the rebalance ends.
         } else {
             let broker = match assigned.read_replica(now) {
                 Some(replica) if metadata.is_online(partition, replica) => replica,
@@ -491,7 +482,7 @@ impl Plan {
                 }
                 None => leader,
             };
-            // A caller that takes whole responses holds the one that it is reading itself.
+            // A caller that polls whole responses holds one more: the one it is reading.
             if assigned.waiting + u32::from(settings.is_taken_by_partition) >= MAX_WAITING {
                 self.full.insert(broker);
             } else {

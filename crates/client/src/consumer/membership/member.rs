@@ -1,5 +1,4 @@
-//! The member's state as its coordinator knows it. It fills the next heartbeat and interprets the
-//! responses.
+//! The KIP-848 member state machine, which builds heartbeats and interprets their responses.
 //!
 //! This file only keeps state and does no I/O. Invariants: a heartbeat contains a field only if the
 //! coordinator does not know its value, or may not know it after an error. A member acknowledges an
@@ -21,7 +20,7 @@ use crate::group::heartbeat::{Heard, refused};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
-/// The epoch with which a static member leaves, whose place is kept for its return.
+/// The epoch with which a static member leaves temporarily, keeping its assignment.
 const LEAVE_STATIC_EPOCH: i32 = -2;
 
 /// Kafka's message, which tells users what to do.
@@ -31,7 +30,6 @@ const NOT_SUPPORTED: &str = "The cluster does not support the new CONSUMER group
 /// Partitions by topic id.
 pub(super) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
-/// The consumer's subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Wanted {
     pub(super) topics: BTreeSet<String>,
@@ -61,7 +59,6 @@ enum MemberState {
     Stable,
 }
 
-/// Settings that never change.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Profile {
     pub(super) group_id: String,
@@ -71,7 +68,7 @@ pub(super) struct Profile {
     pub(super) server_assignor: Option<String>,
 }
 
-/// What the coordinator has been told. `None` means that it may not know the value.
+/// The field values last sent to the coordinator. `None` means that the field must be resent.
 #[derive(Default)]
 struct Told {
     rebalance_timeout: bool,
@@ -124,7 +121,6 @@ impl Member {
         matches!(self.state, MemberState::Joining | MemberState::Acknowledging)
     }
 
-    /// Returns whether the subscription has changed since the last heartbeat.
     pub(super) fn has_news(&self, wanted: &Wanted) -> bool {
         self.told.topics.as_ref() != Some(&wanted.topics) || self.told.regex != wanted.regex
     }
@@ -138,8 +134,7 @@ impl Member {
         self.current.as_ref()
     }
 
-    /// Notes that these partitions of `target` have been applied. They are those whose topics are
-    /// known by name.
+    /// Records the applied partitions of `target`: those whose topic names are resolved.
     pub(super) fn reconciled(&mut self, target: &Assignment, partitions: Partitions) {
         self.current = Some(Assignment { number: target.number, partitions });
         self.state = MemberState::Acknowledging;
@@ -191,7 +186,6 @@ impl Member {
         request
     }
 
-    /// Returns the heartbeat with which the member leaves.
     pub(super) fn farewell(&self) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest {
             group_id: self.profile.group_id.clone(),
@@ -202,8 +196,7 @@ impl Member {
         }
     }
 
-    /// Notes that a heartbeat got no response, so it is unknown whether the coordinator received
-    /// it.
+    /// Records a heartbeat without a response, which the coordinator may not have received.
     pub(super) fn unanswered(&mut self) {
         self.told = Told::default();
     }

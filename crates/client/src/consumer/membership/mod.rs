@@ -1,5 +1,4 @@
-//! The task that keeps this consumer a member of its group with the protocol of KIP-848, in which
-//! the coordinator assigns the partitions.
+//! The consumer's membership task for the KIP-848 group protocol (server-side assignment).
 //!
 //! Heartbeats carry all information: the subscription and the current partitions in the request,
 //! and the assignment in the response. [`member`] fills the requests and interprets the responses;
@@ -118,8 +117,7 @@ impl HeartbeatProtocol for Membership {
             return Turn::Leave;
         }
         self.reconcile();
-        // Differs: Kafka's consumer reports a changed subscription after the heartbeat interval,
-        // not at once.
+        // Differs: Kafka's consumer waits for the heartbeat interval to report a new subscription.
         let news = self.member.epoch().is_some() && self.member.has_news(&wanted);
         Turn::Stay { subscription: wanted, has_news: self.member.is_urgent() || news }
     }
@@ -172,7 +170,7 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn on_fenced(&mut self) {
-        tracing::info!("the group no longer knows this member: it joins again with the next poll");
+        tracing::info!("this member was fenced; rejoining the group at the next poll");
         self.on_lost();
     }
 
@@ -266,7 +264,7 @@ impl Membership {
             let (resolved, assigned, complete) = self.resolve(&target);
             if !complete {
                 self.look_up(&target);
-                // Otherwise the caller would hear that the member has joined without partitions.
+                // Otherwise the caller would be notified of an empty first assignment.
                 if resolved.is_empty() && self.member.current().is_none() {
                     return;
                 }

@@ -1,8 +1,7 @@
 //! A member of a classic group of any protocol type. It finds the coordinator, joins, syncs, sends
 //! heartbeats and leaves. A [`GroupProtocol`] supplies the metadata and the assignments as bytes.
 //!
-//! Invariant: the protocol hears that its assignment is lost before the member sends another
-//! request.
+//! Invariant: the protocol is notified of a lost assignment before the next request is sent.
 //!
 //! Source: `AbstractCoordinator`; KIP-62, KIP-345, KIP-394.
 
@@ -30,8 +29,7 @@ use crate::retry::Recovery;
 /// Users set levels for the consumer's logger, so all kinds of members write to it. In Kafka, too,
 /// this code belongs to the consumer's package.
 const LOGGER: &str = "ottla_client::consumer::group";
-/// A join takes as long as the slowest member needs. This is the additional time for the
-/// coordinator's response.
+/// Extra time for the JoinGroup response, on top of the rebalance timeout.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 /// The first version of LeaveGroup that contains a list of members.
 const LEAVE_BY_MEMBER: i16 = 3;
@@ -41,7 +39,7 @@ const LEAVE_BY_MEMBER: i16 = 3;
 #[non_exhaustive]
 pub struct GroupSettings {
     pub group_id: String,
-    /// Makes the member static: it does not leave, and its place is kept for its return.
+    /// Enables static membership: the member never leaves, and keeps its assignment on restart.
     pub group_instance_id: Option<String>,
     pub heartbeat_interval: Duration,
     pub session_timeout: Duration,
@@ -56,7 +54,7 @@ impl GroupSettings {
     }
 }
 
-/// What a heartbeat says about a group that still has this member.
+/// The group's state according to a heartbeat that did not fence the member.
 pub(crate) enum Beat {
     Fine,
     Rebalancing,
@@ -130,7 +128,7 @@ impl Group {
         self.beating_on(protocol, Use::Coordinator, work).await
     }
 
-    /// Leaves the group, unless this is a static member, whose place is kept for its return.
+    /// Leaves the group, unless this is a static member.
     pub fn leave<'a>(&'a self, reason: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             if self.member_id.is_empty() || self.settings.group_instance_id.is_some() {
@@ -140,9 +138,9 @@ impl Group {
             match timeout(JOIN_GRACE, self.send_leave(reason)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
-                    tracing::warn!(target: LOGGER, %error, group, "leaving the group failed: it waits until the session times out");
+                    tracing::warn!(target: LOGGER, %error, group, "failed to leave the group; the coordinator will wait for the session timeout");
                 }
-                Err(_) => tracing::warn!(target: LOGGER, group, "leaving the group took too long: it may wait until the session times out"),
+                Err(_) => tracing::warn!(target: LOGGER, group, "timed out leaving the group; the coordinator may wait for the session timeout"),
             }
         })
     }
@@ -269,7 +267,7 @@ impl Group {
         Next::Wait.into()
     }
 
-    /// Backs off, unless the member has to end. `failures` joins in a row have failed before this.
+    /// Backs off after `failures` earlier consecutive failures, unless the member must stop.
     async fn join_failed(&mut self, protocol: &mut dyn GroupProtocol, error: ClientError, failures: u32) -> Next {
         self.recover(&error);
         if error.is(ErrorCode::FencedInstanceId) {
@@ -316,7 +314,7 @@ impl Group {
                     self.last_beat = Instant::now();
                     return Ok(done);
                 }
-                // If the group is rebalancing, a later response also tells this.
+                // Ignore a rebalance here: a later response reports it again.
                 () = sleep_until(self.last_beat + self.settings.heartbeat_interval) => self.beat(protocol, beats).await?,
             };
         }
@@ -372,8 +370,8 @@ impl Group {
             group_instance_id: self.settings.group_instance_id.clone(),
             ..Default::default()
         };
-        // A coordinator that is silent until the session ends is given up. Its successor began a
-        // new session when it took over, and the member has to find it within that one.
+        // Give up on an unresponsive coordinator when the session expires. Its successor has
+        // restarted the session timer, and the member must find it before that expires too.
         let session = self.settings.session_timeout;
         let rest_of_session = session.saturating_sub(self.settings.heartbeat_interval).max(session / 2);
         let cluster = self.cluster.until(self.last_beat + rest_of_session);

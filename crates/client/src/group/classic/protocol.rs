@@ -1,5 +1,4 @@
-//! What a kind of member adds to a classic group: what it says when it joins, how its leader
-//! assigns, and what it does with an assignment.
+//! The protocol-specific part of a classic group member: join metadata and assignment handling.
 //!
 //! Source: the abstract methods of `AbstractCoordinator`.
 
@@ -56,7 +55,7 @@ impl From<ClientError> for Interruption {
 /// No heartbeat is sent while a method runs, so a method passes slow work to
 /// [`Group::beating_until`]. Its future is dropped when that of [`Group::work`] is.
 pub trait GroupProtocol: Send {
-    /// Returns what all members of the group have in common, such as `consumer` or `connect`.
+    /// Returns the group's protocol type, such as `consumer` or `connect`.
     fn protocol_type(&self) -> &'static str;
 
     /// Waits until the member may join, or has to leave. By default it joins at once.
@@ -99,7 +98,7 @@ pub trait GroupProtocol: Send {
         None
     }
 
-    /// Returns what is notified when [`GroupProtocol::check`] may have a new result.
+    /// Returns the notifier that triggers another [`GroupProtocol::check`].
     fn wake(&self) -> &Notify;
 
     /// Drops the assignment at once, because the group may have given it to others. The member is
@@ -112,7 +111,7 @@ pub trait GroupProtocol: Send {
     /// Reports an error that is not retriable.
     fn on_error(&mut self, error: ClientError);
 
-    /// As [`GroupProtocol::on_error`], for an error after which the member waits outside.
+    /// As [`GroupProtocol::on_error`], for an error after which the member waits before rejoining.
     fn on_join_failed(&mut self, error: ClientError) {
         self.on_error(error);
     }

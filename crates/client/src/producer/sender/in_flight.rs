@@ -16,12 +16,11 @@ use crate::producer::batch::Batch;
 
 pub(super) type Response = Result<ProduceResponse, RequestError>;
 
-/// What a request carries.
+/// The batches of an in-flight Produce request.
 pub(super) struct Sent {
     /// The batches that have no result yet.
     pub(super) batches: Vec<Batch>,
-    /// The partitions of the batches that have expired meanwhile, and the memory that their bytes
-    /// occupy until the request ends.
+    /// The partitions of batches that expired in flight, and their memory until the request ends.
     pub(super) expired: Vec<(TopicPartition, Option<OwnedSemaphorePermit>)>,
     pub(super) names: HashMap<Uuid, String>,
 }

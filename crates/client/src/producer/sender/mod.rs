@@ -44,7 +44,6 @@ const LAST_BY_NAME: i16 = 12;
 /// The last version of Produce that does not imply `transaction.version` 2.
 const LAST_BEFORE_VERSION_2: i16 = 11;
 
-/// The settings for sending batches.
 #[derive(Clone, Debug)]
 pub(super) struct Sending {
     pub(super) acks: i16,
@@ -57,7 +56,7 @@ pub(super) struct Sending {
     pub(super) auto_create: AutoCreate,
 }
 
-/// The report of a finished task.
+/// The result of one of the sender's background tasks.
 enum Event {
     Connected { broker: i32, outcome: Result<Connection, ClientError> },
     ProducerId(Result<ProducerIdAndEpoch, ClientError>),
@@ -73,7 +72,7 @@ struct BrokerState {
 }
 
 enum Identity {
-    /// The producer has no id, or the id belongs to its transactions.
+    /// No idempotent producer id is needed: idempotence is off, or transactions manage the id.
     NotWanted,
     Wanted {
         after: Option<Instant>,
@@ -88,7 +87,7 @@ enum Identity {
 pub(super) struct Sender {
     shared: Arc<Shared>,
     cluster: Cluster,
-    /// The metadata for this turn.
+    /// The metadata snapshot for this loop iteration.
     metadata: Arc<Metadata>,
     sending: Sending,
     backoff: Backoff,
@@ -97,8 +96,7 @@ pub(super) struct Sender {
     /// The results to report as soon as the accumulator is unlocked.
     due: Vec<Finished>,
     identity: Identity,
-    /// Partitions whose sequences restart with the next epoch. If there are any, the producer needs
-    /// a new epoch.
+    /// Partitions whose sequences restart in the next epoch. Any entry triggers an epoch bump.
     rewrite: BTreeSet<TopicPartition>,
     refresh_wanted: bool,
     refreshing: bool,
@@ -179,8 +177,7 @@ impl Sender {
         }
     }
 
-    /// Starts all requests that can be started, at most one for each broker. Returns whether there
-    /// was one, and when to look again if nothing happens before.
+    /// Starts at most one request per broker. Returns whether any started, and the next wake-up.
     fn turn(&mut self) -> (bool, Option<Instant>) {
         let now = Instant::now();
         let mut next = None;
@@ -369,14 +366,13 @@ impl Sender {
                         self.cannot_reach_cluster(error);
                     }
                 }
-                // This also applies after a success, so that the client does not ask in a tight
-                // loop while a leader is being elected.
+                // Back off after a success too, to avoid a busy loop during leader elections.
                 self.refresh_after = self.refreshed + self.backoff.pause(self.refresh_failures);
             }
         }
     }
 
-    /// Lets the records wait for the cluster, unless it is one that they must not be sent to.
+    /// Keeps records queued while the cluster is unreachable, unless sending to it is forbidden.
     fn cannot_reach_cluster(&mut self, error: ClientError) {
         if error.is(ErrorCode::InconsistentClusterId) || matches!(error, ClientError::Request(RequestError::Guarded { .. })) {
             self.fail_all(&error);
@@ -384,8 +380,7 @@ impl Sender {
         self.shared.set_last_error(error);
     }
 
-    /// Does what transactions need: fails batches that will not be sent any more, and starts the
-    /// next request to a coordinator.
+    /// Fails the batches of a failed or aborting transaction, and sends the next coordinator job.
     fn coordinate(&mut self, now: Instant, next: &mut Option<Instant>) {
         let mut accumulator = self.shared.accumulator();
         if accumulator.transactions.is_none() {
@@ -418,7 +413,7 @@ impl Sender {
         }
     }
 
-    /// Requests a producer id or takes its next epoch, if one is needed.
+    /// Requests a producer id or bumps the epoch, if needed.
     fn settle_identity(&mut self, now: Instant, next: &mut Option<Instant>) {
         if let Identity::Known(producer) = self.identity {
             let unresolved = self.shared.accumulator().resolve_sequences();

@@ -1,7 +1,6 @@
 //! Decides the result of each batch after a response, an error or a timeout.
 //!
-//! Invariant: a batch gets one result. A response that comes after the batch has expired changes
-//! nothing.
+//! Invariant: a batch gets one result. A response after its expiry is ignored.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -82,7 +81,7 @@ impl Sender {
         }
     }
 
-    /// Notes that the request with these batches can still reach its broker.
+    /// Records that these batches got no response, so the broker may still append them.
     fn note_unanswered(&self, batches: &[Batch]) {
         for batch in batches {
             if let Some(sequences) = self.shared.accumulator().sequences(&batch.topic_partition) {
@@ -91,13 +90,11 @@ impl Sender {
         }
     }
 
-    /// Decides what to do with a batch after a broker's response. `topic_id` is zero if the response
-    /// has none.
+    /// Completes, retries or fails a batch. `topic_id` is zero if the response has none.
     fn settle(&mut self, mut batch: Batch, topic_id: Uuid, answer: PartitionProduceResponse) {
         let code = ErrorCode::from_code(answer.error_code);
         if code == ErrorCode::None || code == ErrorCode::DuplicateSequenceNumber {
-            // The partition already contains a duplicate batch, but its leader does not remember
-            // the offset.
+            // For a duplicate batch, the leader may no longer know the offset.
             let base_offset = (code == ErrorCode::None && answer.base_offset >= 0).then_some(answer.base_offset);
             let log_append_time = (answer.log_append_time_ms >= 0).then_some(answer.log_append_time_ms);
             let mut accumulator = self.shared.accumulator();
@@ -178,7 +175,7 @@ impl Sender {
         }
     }
 
-    /// Fails a batch for good.
+    /// Fails a batch permanently.
     pub(super) fn fail(&mut self, batch: Batch, error: ClientError, record_errors: Vec<(i32, Option<String>)>) {
         let code = error.code();
         {
@@ -254,7 +251,7 @@ impl Sender {
         let transactional = self.shared.accumulator().transactions.is_some();
         let new = || {
             let builder = BatchBuilder::new(gathering.compression).compression_level(gathering.compression_level);
-            // A transactional batch cannot be finished without a producer. `stamp` writes the real one.
+            // The builder requires a producer id. `stamp` replaces this placeholder.
             if transactional { builder.transactional(true).producer(0, 0, 0) } else { builder }
         };
         let mut builders = Vec::new();
@@ -288,8 +285,7 @@ fn is_refusal(code: ErrorCode) -> bool {
     code == ErrorCode::NotEnoughReplicas || (code != ErrorCode::UnknownServerError && !recovery(code).is_retriable())
 }
 
-/// Moves the callbacks of a batch to its parts. Returns each part with the index of its first
-/// record.
+/// Moves a split batch's callbacks to its parts. Returns each part with its first record's index.
 fn place_parts(batch: &mut Batch, parts: Vec<Batch>) -> Vec<(u32, Batch)> {
     let mut placed = Vec::new();
     let mut first = 0;

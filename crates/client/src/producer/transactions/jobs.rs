@@ -1,5 +1,4 @@
-//! The requests of a transactional producer to coordinators, and the results that their callers
-//! wait for.
+//! A transactional producer's coordinator requests and their completions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,7 +25,7 @@ pub(in crate::producer) struct Completion {
 }
 
 impl Completion {
-    /// Sets the result. If there is one already, that one stays.
+    /// Sets the result, unless it is already set.
     pub(super) fn complete(&self, outcome: Result<(), ClientError>) {
         if self.outcome.set(outcome).is_ok() {
             self.done.notify_waiters();
@@ -37,8 +36,7 @@ impl Completion {
         loop {
             let done = self.done.notified();
             tokio::pin!(done);
-            // This has to come before the check, or a result that arrives between the check and the
-            // wait would be missed.
+            // Register before the check, to avoid a lost wake-up.
             done.as_mut().enable();
             if let Some(outcome) = self.outcome.get() {
                 self.seen.store(true, Ordering::Relaxed);
@@ -49,10 +47,9 @@ impl Completion {
     }
 }
 
-/// A request to a coordinator.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::producer) enum Work {
-    /// `raise` asks for a new epoch after an error, rather than for the first one.
+    /// `raise` requests an epoch bump after an error, instead of the initial epoch.
     InitProducerId {
         raise: bool,
     },
@@ -86,7 +83,7 @@ impl Work {
     }
 }
 
-/// A request with all that is needed to write it.
+/// A queued coordinator request, with the producer state needed to build it.
 #[derive(Debug)]
 pub(in crate::producer) struct Job {
     pub(in crate::producer) work: Work,
@@ -101,7 +98,6 @@ pub(in crate::producer) struct Job {
 }
 
 impl Job {
-    /// Returns the coordinator for the request.
     pub(in crate::producer) fn coordinator(&self) -> (CoordinatorKind, &str) {
         match &self.work {
             Work::CommitOffsets { group, .. } => (CoordinatorKind::Group, &group.group_id),

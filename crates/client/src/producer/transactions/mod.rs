@@ -1,5 +1,4 @@
-//! The state of a transactional producer: the requests that it has to send, and the meaning of
-//! their responses.
+//! The transactional producer's state machine.
 //!
 //! This module only keeps state, under the accumulator's lock: it gets the calls of the user and
 //! the responses of coordinators, and returns the next request to send
@@ -39,7 +38,7 @@ use super::sequences::ProducerIdAndEpoch;
 use crate::consumer::ConsumerGroupMetadata;
 use crate::error::{ApiError, ClientError, TransactionError};
 
-/// The first version of InitProducerId that can raise an epoch.
+/// The first version of InitProducerId that can bump an epoch.
 pub(super) const EPOCH_BUMP_VERSION: i16 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,8 +82,7 @@ impl State {
     }
 }
 
-/// The level of `transaction.version` that the cluster has announced, and the epoch of that
-/// announcement.
+/// The cluster's finalized `transaction.version`, and its features epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct AnnouncedVersion {
     pub(super) epoch: i64,
@@ -302,8 +300,7 @@ impl Transactions {
     fn complete(&mut self, commit: bool, announced: Option<AnnouncedVersion>) -> Arc<Completion> {
         self.add_new_partitions();
         let done = Arc::<Completion>::default();
-        // This comes before the version can change, because a transaction ends with the protocol
-        // with which it began.
+        // Enqueue before the version can change: a transaction must end in its original protocol.
         self.enqueue(Work::End { commit, version_2: self.version_2 }, Arc::clone(&done));
         if let Some(announced) = announced {
             self.learn_version(announced, false);
@@ -366,7 +363,7 @@ impl Transactions {
         }
     }
 
-    /// Returns the error for batches that were never sent and will not be, if that is so.
+    /// Returns the error with which to fail the unsent batches, if they must not be sent.
     pub(super) fn unsent_are_lost(&self) -> Option<ClientError> {
         match self.state {
             State::AbortableError => self.error.clone(),
@@ -393,8 +390,7 @@ impl Transactions {
         Some(error)
     }
 
-    /// Returns the next request if it may be sent now. Otherwise `next` is set to the time to ask
-    /// again.
+    /// Returns the next request if it is due. Otherwise sets `next` to its due time.
     pub(super) fn next_job(&mut self, batches_under_way: bool, now: Instant, next: &mut Option<Instant>) -> Option<Job> {
         if self.in_flight {
             return None;
@@ -522,8 +518,8 @@ impl Transactions {
                 }
                 false => error.clone(),
             };
-            // In the same epoch a leader could take a batch of the next transaction for a
-            // duplicate of the failed one, and acknowledge it without storing it.
+            // In the same epoch a leader could treat a batch of the next transaction as a duplicate
+            // of the failed one, and acknowledge it without storing it.
             self.raise_epoch |= self.client_raises_epochs();
             self.abortable(error);
         }

@@ -1,4 +1,4 @@
-//! What each response of a coordinator, and each error, does to a transactional producer.
+//! Applies coordinator responses and errors to the transactional producer's state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +16,7 @@ use crate::cluster::CoordinatorKind;
 use crate::error::ClientError;
 use crate::producer::sequences::ProducerIdAndEpoch;
 
-/// The pause before the client again tries to add the first partitions of a transaction, if the
-/// coordinator is still completing the previous one.
+/// The backoff for a transaction's first AddPartitionsToTxn while the previous one completes.
 pub(super) const FIRST_PARTITIONS_PAUSE: Duration = Duration::from_millis(20);
 
 /// The response to a job, or why there is none.
@@ -50,7 +49,7 @@ enum Fate {
     Fenced,
     Fatal(ClientError),
     Abortable(ClientError),
-    /// Abortable if the coordinator can raise epochs, otherwise fatal.
+    /// Abortable if the coordinator can bump epochs, otherwise fatal.
     AbortableIfPossible(ClientError),
 }
 
@@ -142,8 +141,7 @@ impl Transactions {
                 let partition = TopicPartition::new(topic.name.clone(), it.partition_index);
                 match ErrorCode::from_code(it.partition_error_code) {
                     ErrorCode::None => {}
-                    // The coordinator is still completing the previous transaction, which rarely
-                    // takes long.
+                    // The previous transaction is still completing, which is usually quick.
                     ErrorCode::ConcurrentTransactions => {
                         return Err(Fate::Again(self.partitions.is_empty().then_some(FIRST_PARTITIONS_PAUSE)));
                     }

@@ -38,8 +38,7 @@ impl Fixture {
         Fixture { transactions: Transactions::new("x", 60_000, Duration::from_millis(100)), now: Instant::now() }
     }
 
-    /// Returns an initialized producer in a cluster with this `transaction.version`, whose
-    /// coordinators can raise epochs.
+    /// Returns an initialized producer for this `transaction.version`, with epoch bumps supported.
     fn ready(announced: AnnouncedVersion) -> Fixture {
         let mut fixture = Fixture::new();
         let done = fixture.transactions.initialize().expect("begins");
@@ -61,7 +60,7 @@ impl Fixture {
     }
 
     fn next(&mut self) -> Option<Job> {
-        // Every pause is over by then.
+        // Skip past every backoff.
         self.now += Duration::from_secs(10);
         self.transactions.next_job(false, self.now, &mut None)
     }
@@ -85,7 +84,7 @@ impl Fixture {
         done.outcome.get().cloned()
     }
 
-    /// Does what happens when the caller has waited for the call.
+    /// Simulates the caller awaiting the result.
     fn see(&self, done: &Completion) -> Result<(), ClientError> {
         done.seen.store(true, Ordering::Relaxed);
         Fixture::outcome(done).expect("an outcome")

@@ -30,15 +30,14 @@ impl JavaHash for TopicPartition {
     }
 }
 
-/// Returns the table size of a map that was created with the default size and has held `len` keys.
+/// Returns the table size of a default-sized map that has held `len` keys.
 pub fn capacity(len: usize) -> usize {
     grown(DEFAULT_CAPACITY, len)
 }
 
-/// Returns the table size of a map that was created for `initial` entries and has held `len` keys.
+/// Returns the table size of a map with `initial` capacity that has held `len` keys.
 fn grown(initial: usize, len: usize) -> usize {
-    // A map doubles when it has more keys than three quarters of its buckets. This keeps the order
-    // within a bucket.
+    // A map doubles above a load factor of 0.75, preserving the order within a bucket.
     let mut capacity = initial.next_power_of_two();
     while len * 4 > capacity * 3 {
         capacity *= 2;
@@ -52,14 +51,13 @@ pub fn bucket<K: JavaHash + ?Sized>(key: &K, capacity: usize) -> usize {
     (hash ^ (hash >> 16)) as usize & (capacity - 1)
 }
 
-/// Sorts keys, which have to be in the order of their insertion, into the iteration order of a map.
+/// Sorts keys from insertion order into `HashMap` iteration order.
 pub fn sort_as_map<T, K: JavaHash + ?Sized>(items: &mut [T], key: impl Fn(&T) -> &K) {
     let capacity = capacity(items.len());
     items.shared_sort_by_key(|item| bucket(key(item), capacity));
 }
 
-/// Returns the indexes of the keys in the order of a map that was created for `capacity` entries
-/// and got the keys one after another.
+/// Returns the keys' indexes in the iteration order of a map with this initial `capacity`.
 pub fn map_order<'a>(keys: impl ExactSizeIterator<Item = &'a str>, capacity: usize) -> Vec<usize> {
     let capacity = grown(capacity, keys.len());
     let mut order: Vec<(usize, usize)> = keys.enumerate().map(|(index, key)| (bucket(key, capacity), index)).collect();

@@ -1,13 +1,11 @@
-//! What Kafka's output, configs and placements inherit from Java's library: the texts of numbers,
-//! regular expressions, the hashes of strings, and the order of hash maps. What only formats and
-//! tools need of Java is in `crates/formats/java`.
+//! Java library behaviour that Kafka exposes: number formatting, regular expressions, string hashes
+//! and hash map order. The parts that only formats and tools need are in `crates/formats/java`.
 
 pub mod hash;
 pub mod number;
 pub mod regex;
 
-/// Trims as `String.trim` does: it removes spaces and ASCII control characters, but not the other
-/// spaces of Unicode.
+/// Trims as `String.trim` does: spaces and ASCII control characters, but no Unicode spaces.
 pub fn trim(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
 }

@@ -1,4 +1,4 @@
-//! Kafka's APIs, with the facts that the protocol defines for each.
+//! Kafka's APIs, with their version ranges, header versions and listeners.
 //!
 //! [`Api`] has all of them and grows with Kafka. [`ApiKey`] ends with those of Kafka 4.3, because
 //! programs may match on it without a `_` arm.

@@ -19,8 +19,7 @@ use bytes::Bytes;
 /// The margin by which a compressed batch may exceed its estimate, as in Kafka.
 const ESTIMATION_FACTOR: f32 = 1.05;
 
-/// Builds one batch. The defaults are base offset 0, create time, no producer id and no leader
-/// epoch.
+/// Builds one batch. Defaults: base offset 0, `CreateTime`, no producer id, no leader epoch.
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     compression: Compression,
@@ -260,8 +259,7 @@ impl BatchBuilder {
         self.base_timestamp = Some(base_timestamp);
         self.max_timestamp = self.max_timestamp.max(timestamp);
         self.last_offset = Some(offset);
-        // This cannot overflow: each record takes more than a byte, and the batch stays below 2^31
-        // bytes.
+        // Cannot overflow: each record takes over a byte, and the batch is below 2^31 bytes.
         self.record_count += 1;
         Ok(())
     }

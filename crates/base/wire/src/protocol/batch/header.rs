@@ -26,7 +26,7 @@ pub const NO_TIMESTAMP: i64 = -1;
 /// The `partition_leader_epoch` before a leader has stamped it.
 pub const NO_PARTITION_LEADER_EPOCH: i32 = -1;
 
-/// The smallest valid length in any message format (a message of magic 0 without key and value).
+/// The smallest valid length in any format: a magic 0 message without key and value.
 const SMALLEST_LENGTH: i32 = 14;
 
 const LENGTH: usize = 8;
@@ -83,8 +83,7 @@ pub struct BatchHeader {
     /// The last offset minus the base offset, and also the last sequence number minus the first.
     /// Compaction does not change it.
     pub last_offset_delta: i32,
-    /// The base of the records' timestamp deltas. In a batch with a delete horizon it is that
-    /// horizon.
+    /// The base of the records' timestamp deltas, or the delete horizon if the batch has one.
     pub base_timestamp: i64,
     pub max_timestamp: i64,
     pub producer_id: i64,
@@ -155,8 +154,7 @@ impl BatchHeader {
         self.last_offset().wrapping_add(1)
     }
 
-    /// Returns the sequence number of the last record that the batch was written with, or
-    /// [`NO_SEQUENCE`] if it has none.
+    /// Returns the batch's last sequence number before any compaction, or [`NO_SEQUENCE`].
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence == NO_SEQUENCE { NO_SEQUENCE } else { increment_sequence(self.base_sequence, self.last_offset_delta) }
     }
@@ -191,7 +189,7 @@ impl BatchHeader {
         (self.attributes & DELETE_HORIZON_MASK != 0).then_some(self.base_timestamp)
     }
 
-    /// Returns the number of records by their offsets, which is right until the batch is compacted.
+    /// Returns the record count implied by the offsets, which is exact until compaction.
     pub fn count_from_offsets(&self) -> i64 {
         i64::from(self.last_offset_delta) + 1
     }
@@ -239,7 +237,6 @@ impl BatchHeader {
     }
 }
 
-/// Returns the attributes of a new batch.
 pub(super) fn attributes_of(
     compression: Compression,
     timestamp_type: TimestampType,
@@ -308,14 +305,12 @@ impl<'a> BatchViewMut<'a> {
         self.set_base_offset(offset.wrapping_sub(i64::from(delta)));
     }
 
-    /// Sets the leader epoch. The CRC does not cover it, so a leader need not read the whole batch
-    /// again.
+    /// Sets the leader epoch, which the CRC does not cover.
     pub fn set_partition_leader_epoch(&mut self, epoch: i32) {
         self.batch[PARTITION_LEADER_EPOCH..][..4].copy_from_slice(&epoch.to_be_bytes());
     }
 
-    /// Sets the timestamp type and the maximum timestamp. Recomputes the CRC only if one of them
-    /// changes.
+    /// Sets the timestamp type and maximum timestamp, and recomputes the CRC if they change.
     pub fn set_max_timestamp(&mut self, timestamp_type: TimestampType, max_timestamp: i64) {
         let header = self.header();
         if header.timestamp_type() == timestamp_type && header.max_timestamp == max_timestamp {

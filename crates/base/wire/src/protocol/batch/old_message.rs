@@ -129,7 +129,7 @@ impl OldMessage {
         let value = self.value.as_ref().ok_or("Found invalid compressed record set with null value")?;
         let content = match compression {
             Compression::Zstd => return Err("zstd did not exist in this message format".to_owned()),
-            // Producers of that time computed a wrong checksum for the descriptor of an lz4 frame.
+            // Magic 0 producers computed the lz4 frame descriptor's checksum incorrectly.
             Compression::Lz4 if self.magic == 0 => Compression::decompress_unchecked_lz4(value, limit),
             compression => compression.decompress(value, limit),
         };
@@ -148,7 +148,7 @@ impl OldMessage {
     }
 }
 
-/// The first thing in some bytes.
+/// The result of splitting the first message off a buffer.
 enum Split {
     Message(Bytes),
     /// A length that is impossible for a message.
@@ -276,7 +276,7 @@ pub(crate) mod tests {
         }
         let absolute = [message(10, 0, None, None, Some(b"a")), message(12, 0, None, None, Some(b"b"))];
         let mut lz4 = compressed(Compression::Lz4, &absolute);
-        // The wrong checksum of that time.
+        // Corrupt the descriptor checksum, as magic 0 producers did.
         lz4[6] ^= 0xff;
         assert_eq!(inner(&parse(message(12, 3, None, None, Some(&lz4)))), Ok(vec![(10, -1), (12, -1)]));
     }

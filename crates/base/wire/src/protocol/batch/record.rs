@@ -25,8 +25,7 @@ pub struct RecordHeader {
     pub value: Option<Bytes>,
 }
 
-/// A record that borrows its bytes. Its whole structure has been checked, so reading its parts
-/// cannot fail.
+/// A borrowed record. Its structure is validated, so reading its parts cannot fail.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordRef<'a> {
     pub offset: i64,
@@ -163,8 +162,7 @@ impl Base {
     }
 }
 
-/// Parses the body of a record, which is everything that its length field counts. An error is the
-/// reason.
+/// Parses a record's body: everything that its length field counts.
 #[inline]
 pub(super) fn parse_body(body: &[u8], base: Base) -> Result<RecordRef<'_>, &'static str> {
     let mut cursor = Cursor::new(body);

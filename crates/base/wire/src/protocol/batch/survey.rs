@@ -26,8 +26,7 @@ pub(super) fn survey(header: &BatchHeader, records: &[u8]) -> Option<Survey> {
     let mut at = 0;
     let (mut min_delta, mut max_delta) = (i32::MAX, i32::MIN);
     let (mut offsets_are_dense, mut has_null_key) = (true, false);
-    // A length that exceeds the record moves the next number beyond its end, so the final
-    // comparison fails.
+    // An oversized length moves the cursor past the record's end, so the final comparison fails.
     for index in 0..header.record_count as u32 {
         let len = Zigzag::read(records, &mut at)?.len()?;
         let end = at + len;
@@ -87,8 +86,7 @@ impl Zigzag {
         (self.0 >> 1) as i32 ^ -((self.0 & 1) as i32)
     }
 
-    /// Returns a length or a count, or `None` for a negative one, which means null where null is
-    /// allowed.
+    /// Returns a length or count, or `None` for a negative (null) one.
     #[inline(always)]
     fn len(self) -> Option<usize> {
         (self.0 & 1 == 0).then_some((self.0 >> 1) as usize)
@@ -103,7 +101,7 @@ mod tests {
     use crate::common::random::Random;
     use crate::protocol::compression::Compression;
 
-    /// Returns the same facts from the summaries, or `None` if one of them is an error.
+    /// Computes the expected survey from the record summaries; `None` if one is an error.
     fn summed_up(batch: &BatchView<'_>) -> Option<Survey> {
         let summaries: Vec<_> = batch.summaries(DecompressionLimits::default()).collect::<Result<_, _>>().ok()?;
         let first_offset = batch.header().base_offset;

@@ -6,8 +6,7 @@ fn header(key: &'static [u8], value: Option<&'static [u8]>) -> RecordHeader {
     RecordHeader { key: Bytes::from_static(key), value: value.map(Bytes::from_static) }
 }
 
-/// Returns records with everything that is allowed: nulls, empty bytes, repeated headers, keys that
-/// are not text, decreasing timestamps.
+/// Returns edge cases: nulls, empty bytes, repeated headers, binary keys, decreasing timestamps.
 fn sample() -> Vec<Record> {
     let headers = vec![header(b"h", Some(b"1")), header(b"h", None), header(b"\xff\xfe", Some(b"")), header(b"", Some(b"x"))];
     let record = |i: i64, key: Option<&'static [u8]>, value: Option<&'static [u8]>, headers: Vec<RecordHeader>| Record {

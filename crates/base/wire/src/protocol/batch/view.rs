@@ -28,8 +28,7 @@ impl<'a> Batches<'a> {
         Batches { bytes, position: 0, failed: false }
     }
 
-    /// Returns the size of the batches returned so far, which is the position of the next or the
-    /// invalid one.
+    /// Returns the byte position of the next batch, or of the invalid one.
     pub fn position(&self) -> usize {
         self.position
     }
@@ -249,7 +248,7 @@ impl<'a> Walk<'a> {
         Walk { base: Base::of(header), limits: DecompressionLimits::default(), count, read: 0, source }
     }
 
-    /// Returns how to end a batch without records, or `None` if it has some.
+    /// For a batch without records, returns the error (if any) that ends iteration. Else `None`.
     fn nothing_of(header: &BatchHeader) -> Option<Option<BatchError>> {
         match header.record_count {
             0 => Some(None),
@@ -290,8 +289,7 @@ impl<'a> Walk<'a> {
         Walk { base: Base::of(header), limits, count: usize::try_from(header.record_count).unwrap_or(0), read: 0, source }
     }
 
-    /// Returns the body of the next record: a slice of the batch, or of `buffer`, which then
-    /// contains exactly this body.
+    /// Returns the next record's body: a slice of the batch, or the whole of `buffer`.
     fn next_body<'b>(&mut self, buffer: &'b mut Vec<u8>) -> Option<Result<&'b [u8], BatchError>>
     where
         'a: 'b,
@@ -314,8 +312,7 @@ impl<'a> Walk<'a> {
         self.step(|cursor| summarize(cursor, base), |stream| stream.summary(base))
     }
 
-    /// Reads one record with the function for this kind of source. After the last record no bytes
-    /// may be left.
+    /// Reads one record from either kind of source. Bytes after the last record are an error.
     #[inline]
     fn step<T>(
         &mut self,

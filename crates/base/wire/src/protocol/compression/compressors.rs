@@ -10,7 +10,7 @@ use std::thread::LocalKey;
 
 use libdeflater::CompressionLvl;
 
-/// A compressor and its level. A request for another level replaces it.
+/// A cached compressor and its level. A request for another level replaces it.
 type Kept<C> = RefCell<Option<(i32, C)>>;
 
 thread_local! {

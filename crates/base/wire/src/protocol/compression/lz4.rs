@@ -136,8 +136,7 @@ impl<'a> Decoder<'a> {
             out.extend_from_slice(stored);
             return Ok(true);
         }
-        // Each byte of a length adds at most 255 bytes to a match, which limits the size of a valid
-        // block.
+        // Each length byte adds at most 255 bytes to a match, which bounds the output.
         let start = out.len();
         out.resize(start + self.max_block_size.min(len.saturating_mul(255) + 64), 0);
         let written = lz4_flex::block::decompress_into(stored, &mut out[start..]).map_err(|error| invalid_data(error.to_string()))?;

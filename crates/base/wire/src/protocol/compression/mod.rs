@@ -128,8 +128,7 @@ impl Compression {
 }
 
 impl Compression {
-    /// As [`Compression::decompress`] for lz4, but does not verify the checksum of the frame's
-    /// descriptor.
+    /// As [`Compression::decompress`] for lz4, without verifying the descriptor checksum.
     pub(crate) fn decompress_unchecked_lz4(input: &[u8], limit: usize) -> io::Result<Vec<u8>> {
         let mut out = Vec::new();
         let mut decoder = lz4::Decoder::without_checksum(input)?;

@@ -83,8 +83,7 @@ impl<'a> Decoder<'a> {
 /// Skips the magic, the version, and the oldest version that can read the stream.
 fn skip_header(input: &mut &[u8]) -> io::Result<()> {
     take(input, MAGIC.len() + 4)?;
-    // Java accepts streams that are compatible with its version or a later one. So far there is
-    // only version 1.
+    // Java accepts a compatible version equal to its own or later. Only version 1 exists.
     match i32::from_be_bytes(take_array(input)?) {
         ..VERSION => Err(invalid_data("incompatible version of the snappy frame")),
         _ => Ok(()),

@@ -80,8 +80,7 @@ fn a_snappy_block_cannot_declare_gigabytes() {
 
 #[test]
 fn the_most_repetitive_input_still_decodes() {
-    // This input comes close to each codec's greatest expansion. The limits on block sizes must not
-    // reject it.
+    // Nearly the maximum compression ratio, which the block size limits must allow.
     for compression in Compression::ALL {
         let input = vec![0u8; 3_000_000];
         let mut out = Vec::new();

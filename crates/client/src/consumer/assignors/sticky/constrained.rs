@@ -1,5 +1,4 @@
-//! The case that all members have subscribed to the same topics: each gets the same number of
-//! partitions, some of them one more.
+//! Sticky assignment for identical subscriptions: partition counts differ by at most one.
 //!
 //! Source: `ConstrainedAssignmentBuilder`.
 
@@ -14,8 +13,7 @@ use crate::consumer::assignors::{Assignment, TopicRacks};
 struct Builder<'a> {
     racks: &'a Racks<'a>,
     disputed: BTreeSet<TopicPartition>,
-    /// Partitions that a member owned above its quota or outside its rack. The member may still get
-    /// them back.
+    /// Partitions that a member owned above its quota or outside its rack. It may get them back.
     maybe_revoked: HashMap<TopicPartition, &'a str>,
     under_min: Vec<&'a str>,
     at_min: Vec<&'a str>,

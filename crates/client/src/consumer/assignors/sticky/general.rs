@@ -1,5 +1,4 @@
-//! The case that members have subscribed to different topics: partitions move from members with
-//! more to members with fewer, until no move makes the assignment more even.
+//! Sticky assignment for differing subscriptions: moves partitions while that improves balance.
 //!
 //! Source: `GeneralAssignmentBuilder`, `PartitionMovements`.
 
@@ -25,8 +24,7 @@ struct Builder<'a> {
     movements: Movements<'a>,
 }
 
-/// The moves so far: from which member each partition came and where it is now. With them, two
-/// members do not swap partitions of one topic.
+/// Each moved partition's old and new owner, to avoid swapping partitions of one topic.
 #[derive(Default)]
 struct Movements<'a> {
     of_partition: HashMap<TopicPartition, (&'a str, &'a str)>,

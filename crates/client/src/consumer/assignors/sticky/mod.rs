@@ -1,5 +1,4 @@
-//! `sticky` and `cooperative-sticky`: the assignment is as even as possible, and moves as few
-//! partitions as possible.
+//! `sticky` and `cooperative-sticky`: balanced assignments with minimal partition movement.
 //!
 //! If all members have subscribed to the same topics, [`constrained`] assigns by quotas; otherwise
 //! [`general`] moves partitions until the assignment is balanced. The cooperative assignor leaves
@@ -30,7 +29,6 @@ pub(super) enum Kind {
     Cooperative,
 }
 
-/// The previous assignment of a member.
 struct Previous {
     partitions: Vec<TopicPartition>,
     generation: Option<i32>,
@@ -151,8 +149,7 @@ fn claims<'a>(topics: &TopicRacks, members: &'a [Member], previous: &[Previous])
             owners.insert(partition.clone(), at);
         }
     }
-    // Java's builder keeps the claims in a separate map, which it fills in the order of the
-    // members.
+    // Java keeps the claims in a separate hash map, filled in member order.
     sort_as_map(&mut claims.owned, |(member, _)| *member);
     claims
 }

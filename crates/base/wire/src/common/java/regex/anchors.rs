@@ -1,8 +1,8 @@
 //! Translates `^`, `$`, `\Z` and `\b`.
 //!
-//! To say exactly what they mean in Java takes look-around, and so backtracking. The engine's own
-//! anchors mean the same in nearly all texts, and match in linear time. A quick translation uses
-//! them and notes its [`BlindSpots`]; only a text that falls into one needs the exact translation.
+//! Java's exact semantics need look-around, and so backtracking. The engine's anchors agree on
+//! nearly all inputs and match in linear time. The quick translation uses them and records its
+//! [`BlindSpots`]; only such inputs need the exact translation.
 
 use std::sync::LazyLock;
 
@@ -13,8 +13,7 @@ use super::reader::Flags;
 /// The line terminators that the engine does not know.
 const RARE_TERMINATOR: &str = r"[\x{85}\x{2028}\x{2029}]";
 
-/// For Java's `\b`, a word has letters, digits and `_`. The marks behind a letter or a digit
-/// belong to it.
+/// Java's `\b`: words have letters, digits, `_`, and combining marks after a letter or digit.
 const WORD_BOUNDARY: &str = concat!(
     r"(?:(?<=[\p{L}\p{Nd}]\p{Mn}*)(?![\p{L}\p{Nd}_\p{Mn}])",
     r"|(?<=_)(?![\p{L}\p{Nd}_])",
@@ -34,7 +33,7 @@ pub(super) struct BlindSpots {
     /// The text is empty or ends with a line terminator.
     pub(super) empty_last_line: bool,
     rare_terminator: bool,
-    /// The text has a character that the engine counts to a word, and Java does not or not always.
+    /// The input has a character that is a word character for the engine, but not always for Java.
     disputed_word_character: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Which characters Java takes for the same under `(?i)`. A translation lists them, because the
-//! engine's own flag knows no mode for ASCII, and pairs some letters of Unicode differently.
+//! Java's case equivalence under `(?i)`. Translations list the variants, because the engine's own
+//! flag has no ASCII-only mode and pairs some Unicode letters differently.
 
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
@@ -21,7 +21,7 @@ struct Letter {
 }
 
 impl Case {
-    /// Returns the function that gives all cases of a letter the same form.
+    /// Returns the case-folding function.
     pub(super) fn fold(self) -> fn(char) -> char {
         match self {
             Case::Ascii => |character| character.to_ascii_lowercase(),
@@ -55,7 +55,7 @@ impl Case {
     }
 }
 
-/// Sorts them by their folded forms.
+/// Returns the cased letters up to `last`, sorted by folded form.
 fn letters_to(last: char) -> Vec<Letter> {
     let has_case = |character: &char| character.is_lowercase() || lower(*character) != *character;
     let letter = |itself| Letter { itself, upper: upper(itself), folded: lower(upper(itself)) };

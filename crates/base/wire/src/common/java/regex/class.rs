@@ -14,7 +14,7 @@ pub(super) fn class(reader: &mut Reader) -> Result<String, InvalidRegex> {
     let is_negated = reader.peek_raw(0) == Some('^') && reader.eat("^");
     let mut translation = String::from(if is_negated { "[^" } else { "[" });
     let (mut is_empty, mut is_intersection) = (true, false);
-    // After `&&` and nested classes alone, Java takes a single `&` for the end of the operand.
+    // After `&&` and only nested classes, Java treats a single `&` as the end of the operand.
     let mut has_plain_member = false;
     loop {
         let Some(next) = reader.peek() else { return refuse(UNCLOSED) };
@@ -41,8 +41,8 @@ pub(super) fn class(reader: &mut Reader) -> Result<String, InvalidRegex> {
     }
 }
 
-/// Java takes the `[:digit:]` of `[[:digit:]]` for its letters, and grep for the digits. Either
-/// reading would select topics or users that somebody did not mean.
+/// Rejects `[[:digit:]]`, which Java reads as a set of letters and grep as the digits. Either
+/// reading could select unintended topics or users.
 fn refuse_posix_name(reader: &Reader) -> Result<(), InvalidRegex> {
     if (reader.peek_raw(0), reader.peek_raw(1)) != (Some('['), Some(':')) {
         return Ok(());

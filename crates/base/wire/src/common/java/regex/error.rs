@@ -1,14 +1,14 @@
-//! Why an expression is refused, or a match is given up.
+//! Errors from compiling and matching regular expressions.
 
 pub(super) const TOO_DEEP: &str = "groups or classes are nested too deeply";
 pub(super) const TOO_LARGE: &str = "the expression is too large";
 
-/// Why an expression is refused.
+/// The reason why an expression does not compile.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidRegex(pub(super) String);
 
-/// A match has been given up, because it needs too much backtracking.
+/// A match exceeded the backtracking limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("takes too long to match")]
 pub struct TooSlow;

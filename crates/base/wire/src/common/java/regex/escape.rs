@@ -8,7 +8,7 @@ const HORIZONTAL_SPACE: &str = r"\t\x20\xa0\x{1680}\x{180e}\x{2000}-\x{200a}\x{2
 const VERTICAL_SPACE: &str = r"\n-\r\x{85}\x{2028}\x{2029}";
 
 pub(super) enum Escaped {
-    /// It may be a surrogate, which no text has.
+    /// May be a surrogate, which never matches.
     CodePoint(u32),
     /// A translated class with its brackets.
     Set(String),
@@ -38,7 +38,7 @@ pub(super) fn escape(reader: &mut Reader) -> Result<Escaped, InvalidRegex> {
         '0' => octal(reader),
         'x' => hexadecimal(reader, 2),
         'u' => utf16(reader),
-        // Java has neither this nor a backspace, which `\b` is only inside brackets.
+        // Extensions to Java: `\U`, and `\b` as a backspace inside brackets.
         'U' => hexadecimal(reader, 8),
         'b' => Some(0x08),
         _ if letter.is_ascii_alphanumeric() => None,
@@ -60,7 +60,7 @@ fn octal(reader: &mut Reader) -> Option<u32> {
     Some(number)
 }
 
-/// Reads so many digits, or any number of them in braces.
+/// Parses exactly `digits` hex digits, or any number of them in braces.
 fn hexadecimal(reader: &mut Reader, digits: usize) -> Option<u32> {
     if reader.eat("{") {
         return reader.number(16).filter(|_| reader.eat("}"));

@@ -15,8 +15,7 @@ use super::translate::{Facts, translate};
 pub struct Regex {
     expression: String,
     facts: Facts,
-    /// A program for each extent and precision. Most callers need only one, so they are compiled
-    /// at their first use.
+    /// One lazily compiled program for each extent and precision. Most callers need only one.
     programs: Box<[[OnceLock<Option<fancy_regex::Regex>>; 2]; 3]>,
 }
 
@@ -24,12 +23,12 @@ pub struct Regex {
 #[derive(Clone, Copy, PartialEq)]
 enum Extent {
     Part,
-    /// A part that begins behind the start of the search, which is where `\G` matches.
+    /// A substring that starts after the search position, where `\G` matches.
     LaterPart,
     Whole,
 }
 
-/// One match.
+/// A match and its capture groups.
 #[derive(Debug)]
 pub struct Found<'a> {
     pub place: Range<usize>,
@@ -63,7 +62,7 @@ impl Regex {
         self.is_match(Extent::Part, text.as_ref())
     }
 
-    /// Returns the places of the matches from left to right. Java also finds an empty match
+    /// Returns the byte ranges of the matches from left to right. Java also finds an empty match
     /// directly behind another one, so `.*` matches twice.
     pub fn places<'a>(&'a self, text: &'a [u8]) -> impl Iterator<Item = Result<Range<usize>, TooSlow>> {
         self.search(text, |program, input| {
@@ -95,7 +94,7 @@ impl Regex {
         let find_from = move |(start, extent): (usize, Extent)| {
             let input = RegexInput::new(text).from_pos(start);
             let program = self.program(extent, precision)?;
-            // Both programs agree on whether there is a match, and the quick one says no sooner.
+            // Both programs agree on whether there is a match, and the quick one fails faster.
             if self.facts.repeats_empty_text && program.is_match_input(input.clone()).map_err(|_| TooSlow)? {
                 return find(self.program(extent, Precision::Exact)?, input);
             }
@@ -111,7 +110,7 @@ impl Regex {
         })
     }
 
-    /// Returns how a search goes on after a match. After an empty one it skips a character.
+    /// Returns where to resume after a match. After an empty match it skips a character.
     fn search_behind(&self, text: &[u8], place: &Range<usize>) -> Option<(usize, Extent)> {
         if !place.is_empty() {
             return Some((place.end, Extent::Part));
@@ -147,7 +146,7 @@ fn compile(expression: &str, extent: Extent, precision: Precision) -> Result<(fa
     Ok((program.map_err(|error| InvalidRegex(reason(&error)))?, facts))
 }
 
-/// Words an error without its position, which is one in the translation.
+/// Formats an error without its position, which refers to the translated pattern.
 fn reason(error: &Error) -> String {
     match error {
         Error::ParseError(_, ParseError::RecursionExceeded) => TOO_DEEP.to_owned(),

@@ -1,17 +1,17 @@
 //! Regular expressions with the meaning that `java.util.regex` gives them in Java 17.
 //!
-//! An expression is translated for `fancy-regex`, which spells many things alike and means others
-//! by them. So nothing is passed through: what has no translation is refused. Some syntax that Java
-//! refuses is accepted, where it can mean only one thing.
+//! Expressions are translated for `fancy-regex`, where the same syntax often means something else.
+//! So nothing is passed through: untranslatable syntax is rejected. Some syntax that Java rejects
+//! is accepted if it is unambiguous.
 //!
 //! Matching takes linear time unless it needs look-around, back-references or atomic groups.
 //! Backtracking has a limit: a match that reaches it is an error, where Java could run for years.
 //! Java's anchors need look-around, but only in rare texts, so an expression has a quick and an
 //! exact translation (`anchors`).
 //!
-//! Differs: the tables of Unicode are newer, and an empty match never splits a surrogate pair.
-//! Java's accidents are not copied: there a group can keep a text from an attempt that has failed,
-//! and a count such as `(a??){2}` ends at the first empty round.
+//! Differs: the Unicode tables are newer, and an empty match never splits a surrogate pair. Java's
+//! quirks are not copied: there a group can keep a capture from a failed attempt, and a count such
+//! as `(a??){2}` ends at the first empty iteration.
 
 mod anchors;
 mod case;

@@ -41,7 +41,7 @@ fn known_to_java(name: &str, flags: Flags) -> Option<String> {
     unicode_posix(name, any_case).filter(|_| flags.unicode_character_class).or_else(|| category(name, any_case))
 }
 
-/// Java refuses names such as `Greek` and `Letter`, which can only mean what Unicode says.
+/// Resolves unambiguous Unicode property names that Java rejects, such as `Greek` and `Letter`.
 fn known_elsewhere(name: &str, flags: Flags) -> Option<String> {
     let (name, negation) = name.strip_prefix('^').map_or((name, ""), |name| (name, "^"));
     Some(format!("[{negation}{}]", binary(name, flags.case_insensitive).or_else(|| of_engine(name))?))

@@ -1,5 +1,4 @@
-//! Reads the characters of an expression under its flags. Quotes are resolved first, and `(?x)`
-//! hides spaces and comments.
+//! A cursor over a pattern. It expands `\Q…\E` first, and skips spaces and comments under `(?x)`.
 
 use super::case::Case;
 use super::error::{InvalidRegex, TOO_DEEP, TOO_LARGE, refuse};
@@ -67,7 +66,7 @@ impl Reader {
         self.attempt(|reader| text.chars().all(|expected| reader.next() == Some(expected)).then_some(())).is_some()
     }
 
-    /// Takes nothing unless `read` succeeds.
+    /// Runs `read`, and rewinds if it fails.
     pub(super) fn attempt<T>(&mut self, read: impl FnOnce(&mut Reader) -> Option<T>) -> Option<T> {
         let start = self.at;
         let found = read(self);
@@ -97,7 +96,7 @@ impl Reader {
         }
     }
 
-    /// Notes the start of a group or a class, each of which takes room on the stack.
+    /// Enters a group or class. The depth is limited, because parsing recurses.
     pub(super) fn descend(&mut self) -> Result<(), InvalidRegex> {
         self.depth += 1;
         if self.depth > MAX_DEPTH { refuse(TOO_DEEP) } else { Ok(()) }

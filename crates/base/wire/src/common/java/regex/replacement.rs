@@ -1,5 +1,4 @@
-//! The text that takes the place of a match, in which `$1` and `${name}` stand for groups.
-//! Source: `Matcher.appendReplacement`.
+//! Replacement strings with `$1` and `${name}` references. Source: `Matcher.appendReplacement`.
 
 use super::error::TooSlow;
 use super::matcher::{Found, Regex};
@@ -66,7 +65,7 @@ impl Regex {
 }
 
 impl Replacement {
-    /// Returns the texts that together take the place of a match.
+    /// Returns the pieces of the replacement for one match.
     pub fn parts<'a>(&'a self, found: &'a Found<'a>) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter_map(|piece| match piece {
             Piece::Literal(text) => Some(text.as_str()),

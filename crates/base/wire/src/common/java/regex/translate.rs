@@ -16,7 +16,7 @@ const UNCLOSED_GROUP: &str = "unclosed group";
 /// Each `\X` and each exact `\b` compiles to automata of about 200 KB.
 const MAX_COSTLY_ESCAPES: usize = 500;
 
-/// `\R`. The second form never takes only the first half of `\r\n`, as in Java when it is repeated.
+/// `\R`. The second form never splits `\r\n`, like a repeated `\R` in Java.
 const LINE_BREAK: &str = r"(?:\r\n|[\n-\r\x{85}\x{2028}\x{2029}])";
 const REPEATED_LINE_BREAK: &str = r"(?:\r\n|\r(?mR:^)|[\n-\x0c\x{85}\x{2028}\x{2029}])";
 
@@ -31,7 +31,7 @@ const GRAPHEME: &str = concat!(
 /// Assertions that Java refuses, and that the engine has under the same spelling.
 const FOREIGN_ASSERTIONS: [&str; 5] = [r"\K", r"\b{start}", r"\b{end}", r"\b{start-half}", r"\b{end-half}"];
 
-/// What a translation has learnt about its expression.
+/// Properties of an expression that are collected during translation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
     pub(super) group_count: usize,
@@ -40,8 +40,8 @@ pub(super) struct Facts {
     pub(super) reference_case: Option<Case>,
     /// Whether it has `\G`.
     pub(super) continues_last_match: bool,
-    /// Whether it repeats a part that can be empty, as `(a*)+` does. Java stops after an empty
-    /// round and keeps it, so only the exact translation finds the same places and groups.
+    /// Whether it repeats a possibly empty part, like `(a*)+`. Java keeps an empty iteration and
+    /// then stops, so only the exact translation finds the same ranges and groups.
     pub(super) repeats_empty_text: bool,
     blind_spots: BlindSpots,
 }
@@ -86,7 +86,7 @@ impl Part {
     }
 }
 
-/// The least and the greatest number of rounds.
+/// The minimum and maximum number of repetitions.
 type Bounds = (u32, Option<u32>);
 
 struct Translator {
@@ -149,7 +149,7 @@ impl Translator {
             '$' if flags.multiline => Part::maybe_empty(anchors.line_end(flags, precision)),
             '$' => Part::maybe_empty(anchors.last_line_end(flags, precision)),
             operator @ ('*' | '+' | '?') => return refuse(format!("{operator} has nothing to repeat")),
-            // Java refuses a `{` that begins no count. Here it is itself, as in a search for JSON.
+            // Java rejects a `{` that starts no quantifier. Here it is a literal, to match JSON.
             character => Part::consuming(literal(character.into(), flags)),
         }))
     }
@@ -166,7 +166,7 @@ impl Translator {
         self.facts.repeats_empty_text |= is_empty_loop;
         let body = match atom.text.as_str() {
             LINE_BREAK => REPEATED_LINE_BREAK.to_owned(),
-            // Java never goes back into a round that seems to have no choices, and overlooks `\R`.
+            // Java does not backtrack into a deterministic loop body, and treats `\R` as one.
             text if is_loop && !atom.has_choices && text.contains(LINE_BREAK) => format!("(?>{text})"),
             // Any look-around makes the engine run the loop by backtracking.
             text if is_empty_loop && self.precision == Precision::Exact => format!("(?:{text}(?!{NOTHING})|{NOTHING})"),
@@ -263,7 +263,7 @@ impl Translator {
         Ok("")
     }
 
-    /// Java allows only ASCII's letters and digits, but other engines' names are no less clear.
+    /// Parses a group name. This is more lenient than Java's ASCII letters and digits.
     fn name(&mut self, end: char) -> Result<String, InvalidRegex> {
         let is_name = |name: &String| !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "_-.".contains(letter));
         self.reader.until(end).filter(is_name).map_or_else(|| refuse("invalid name of a group"), Ok)
