@@ -47,8 +47,8 @@ fn a_container_that_cannot_join_the_others_refuses() {
         (old().with(&format!("KAFKA_CONTROLLER_QUORUM_VOTERS=2@{other}")), "process.roles is not set"),
         (old().with(&bootstrap), "process.roles is not set"),
         (old().with(&initial), "process.roles is not set"),
-        (sole_voter().with(&bootstrap), "would found a cluster of its own"),
-        (sole_voter().with(&initial), "would found a cluster of its own"),
+        (sole_voter().with(&bootstrap), "would bootstrap a cluster of its own"),
+        (sole_voter().with(&initial), "would bootstrap a cluster of its own"),
     ] {
         container.refuses(words);
     }

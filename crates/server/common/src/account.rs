@@ -14,9 +14,9 @@ const UNDECIDED: u64 = u64::MAX;
 #[derive(Debug)]
 pub struct Account {
     opened: Instant,
-    /// The time that was spent on the request, without the current turn.
+    /// The time spent on the request, excluding the current poll.
     busy_nanos: AtomicU64,
-    /// The time from `opened` to the beginning of the current turn.
+    /// The time from `opened` to the start of the current poll.
     turn_nanos: AtomicU64,
     /// The throttle time for the partitions that the request has created or deleted.
     pub mutation_ms: AtomicU32,
@@ -44,7 +44,7 @@ impl Account {
         u64::try_from(self.opened.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Returns the time that was spent on the request, including the current turn.
+    /// Returns the time spent on the request, including the current poll.
     pub fn busy(&self) -> u64 {
         let turn = self.nanos().saturating_sub(self.turn_nanos.load(Ordering::Relaxed));
         self.busy_nanos.load(Ordering::Relaxed).saturating_add(turn)
@@ -55,8 +55,7 @@ impl Account {
     }
 }
 
-/// Handles a request and measures its time. Only the turns in which it computes count, and not its
-/// waits.
+/// Wraps a request's future and measures the time spent polling it, excluding waits.
 pub struct Measured<'a, T> {
     work: Pin<Box<dyn Future<Output = T> + Send + 'a>>,
     account: Arc<Account>,

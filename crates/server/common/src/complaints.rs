@@ -1,13 +1,12 @@
-//! Limits warnings that any client can cause: the log gets a few of them and the number of the
-//! others, so that no client can fill the log.
+//! Rate-limits client-triggered warnings, so that no client can flood the log.
 
 use ottla_wire::internal::sync::Mutex;
 
-/// The number of warnings that the log gets in one period.
+/// The maximum number of warnings logged per period.
 const AT_ONCE: u32 = 10;
 const PERIOD_MS: u64 = 10_000;
 
-/// The warnings of one kind.
+/// A rate limiter for one kind of warning.
 #[derive(Debug, Default)]
 pub struct Complaints(Mutex<State>);
 
@@ -19,8 +18,7 @@ struct State {
 }
 
 impl Complaints {
-    /// Returns `None` if the log must not get another warning now. Otherwise returns the number of
-    /// warnings that it did not get since the last one.
+    /// Returns `None` to suppress a warning, or else the number suppressed since the last one.
     pub fn admit(&self, now_ms: u64) -> Option<u64> {
         let mut state = self.0.lock();
         if now_ms.saturating_sub(state.period_start_ms) >= PERIOD_MS {

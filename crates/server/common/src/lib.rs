@@ -1,5 +1,4 @@
-//! Types and helpers that the control plane and the data plane of a node share: the request context,
-//! rate limiting and task spawning.
+//! Helpers shared by the control and data planes: request context, rate limiting, task spawning.
 
 pub mod account;
 pub mod complaints;

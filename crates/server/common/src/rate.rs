@@ -4,8 +4,7 @@
 //! Sources: Kafka's `SampledStat`, `WindowedSum`, `Rate`, `TokenBucket`, `QuotaUtils`. The results
 //! are the same as Kafka's, even where they are odd, because clients see them as throttle times.
 
-/// The windows for which usage is remembered. There are `quota.window.num` of them, and each is
-/// `quota.window.size.seconds` long.
+/// The sample windows of a quota: `quota.window.num` and `quota.window.size.seconds`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Windows {
     pub count: usize,
@@ -45,8 +44,7 @@ impl Sample {
 /// The usage per second over the last windows.
 #[derive(Debug, Clone, Default)]
 pub struct Rate {
-    /// There is one more sample than there are windows, because the oldest one may begin before the
-    /// time that counts.
+    /// One more sample than windows, because the oldest may start before the measured period.
     samples: Vec<Sample>,
     current: usize,
 }
@@ -79,8 +77,7 @@ impl Rate {
         total / seconds(self.span_ms(windows, now_ms))
     }
 
-    /// Returns the time over which the usage is spread. It is never shorter than all windows except
-    /// the current one.
+    /// Returns the period that the rate is averaged over: at least all windows but the current one.
     pub(crate) fn span_ms(&mut self, windows: Windows, now_ms: i64) -> i64 {
         self.forget(windows, now_ms);
         let oldest_ms = self.samples.iter().map(|sample| sample.start_ms).min().unwrap_or(now_ms);
@@ -97,8 +94,7 @@ impl Rate {
         }
     }
 
-    /// Returns how long nothing more may be used until the rate is back at `limit`, in
-    /// milliseconds. Returns 0 within the limit.
+    /// Returns the milliseconds until the rate falls back to `limit`, or 0 if it is within it.
     pub fn throttle_ms(&mut self, windows: Windows, limit: f64, now_ms: i64) -> i64 {
         let rate = self.measure(windows, now_ms);
         if rate <= limit {
@@ -169,8 +165,7 @@ mod tests {
         }
         now_ms += 500;
         rate.record(WINDOWS, 2300.0, now_ms);
-        // The rate over 10.5 seconds is 600 per second, so the result is (600 - 500) / 500 * 10.5
-        // seconds.
+        // The rate is 600/s over 10.5 s, so the throttle is (600 - 500) / 500 * 10.5 s.
         assert_eq!(rate.throttle_ms(WINDOWS, 500.0, now_ms), 2100);
         now_ms += 1000;
         for _ in 0..10 {
@@ -215,8 +210,7 @@ mod tests {
 
     #[test]
     fn tokens_come_back_at_the_rate_of_the_quota() {
-        // This is the example from the documentation of Kafka's TokenBucket: 5 tokens per second
-        // and 100 windows. Taking 560 at once overdraws the bucket by 60.
+        // The example from Kafka's TokenBucket: at 5/s over 100 windows, 560 overdraws by 60.
         let windows = Windows { count: 100, size_ms: 1000 };
         let mut bucket = TokenBucket::default();
         bucket.take(windows, 5.0, 560.0, 7);

@@ -1,7 +1,6 @@
-//! The topics that a connection may read or write, remembered until the ACLs change. Producers and
-//! consumers ask about the same topics in every request.
+//! Caches the topics that a connection may read or write, until the ACLs change.
 //!
-//! Denials are not remembered, because each one goes to the audit log.
+//! Denials are not cached, because each one goes to the audit log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,12 +11,12 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::acls::{AclOperation, ResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// The most memory for the topics of one connection. Further topics are decided each time.
+/// The maximum cache size per connection. Further topics are authorized on every request.
 const MAX_BYTES: usize = 256 << 10;
 /// The approximate memory for a topic without its name.
 const TOPIC_BYTES: usize = 48;
 
-/// Takes no memory of its own before the first question.
+/// A connection's cache of allowed topic operations, allocated on first use.
 #[derive(Debug, Default)]
 pub struct RememberedRights(Mutex<Option<Box<Rights>>>);
 
@@ -76,7 +75,7 @@ mod tests {
             rights.check(version, &Arc::new(Principal::user(user)), operation, resource, || decision)
         };
         assert_eq!(check(allowed, Ok(())), Ok(()));
-        // The second time shows that a denial leaves no right behind.
+        // The second check verifies that a denial is not cached as a permission.
         (0..2).any(|_| check(asked, Err(ErrorCode::TopicAuthorizationFailed)).is_ok())
     }
 

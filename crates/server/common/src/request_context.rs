@@ -1,5 +1,4 @@
-//! Everything about a request that is not in its body: the client, the connection and the request's
-//! header.
+//! The context of a request: its client, connection and header.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -52,8 +51,8 @@ pub struct RequestContext {
     pub account: Option<Arc<Account>>,
     /// How long the request has waited for other replicas or for data so far.
     pub waited: Waited,
-    /// Exists if a broker has forwarded the request to this controller. It becomes true if this
-    /// node is not the active controller, which the Envelope must say instead of the response.
+    /// Set for a request forwarded to this controller. The flag becomes true if this node is not
+    /// the active controller, which the Envelope must then report.
     #[doc(hidden)]
     pub forwarded: Option<Arc<AtomicBool>>,
 }
@@ -104,7 +103,7 @@ impl Clone for Waited {
 }
 
 impl RequestContext {
-    /// Marks the request of another node, which no quota for clients may hold back.
+    /// Exempts an inter-node request from client quotas.
     #[doc(hidden)]
     pub fn exempt_from_quotas(&self) {
         self.account.iter().for_each(|account| account.exempt());
@@ -116,7 +115,7 @@ impl RequestContext {
     }
 }
 
-/// Facts about a connection that become known while it is open.
+/// The mutable state of an open connection.
 #[derive(Debug, Default)]
 pub struct ConnectionFacts {
     /// The time of the last request, or `None` until a task serves the connection.
@@ -131,8 +130,7 @@ pub struct ConnectionFacts {
     pub rights: RememberedRights,
     #[doc(hidden)]
     pub leader_patience: LeaderPatience,
-    /// Whether the newest request is a produce request that has appended all its records, and waits
-    /// for a sync or the replicas.
+    /// Whether the latest request is an appended Produce that awaits fsync or replication.
     produce_waits: AtomicBool,
     /// Whether the newest Fetch came from a follower.
     fetches_as_follower: AtomicBool,

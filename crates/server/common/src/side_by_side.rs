@@ -4,7 +4,7 @@
 use std::future::poll_fn;
 use std::task::Poll;
 
-/// So many parts run at once. Each wake-up polls all of them, and each takes memory.
+/// The maximum number of concurrent parts. Each wake-up polls all of them, and each takes memory.
 const WIDTH: usize = 1000;
 
 /// Returns the result of `run` for each part, in their order. They also begin in that order.

@@ -6,7 +6,7 @@
 use ottla_log::internal::Task;
 use tokio::task::JoinHandle;
 
-/// Erases the type of a future that is about to be spawned, and keeps it running beside a hung disk.
+/// Boxes a future for spawning, so that it also keeps running while a disk hangs.
 pub fn boxed<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> Task<T> {
     Task::new(task)
 }
@@ -17,8 +17,7 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     tokio::task::spawn_blocking(work)
 }
 
-/// The condition for which tasks wait on the shutdown signal. With a closure at each place, the
-/// compiler would generate the wait again for each of them.
+/// The predicate for waiting on the shutdown signal. Closures would each instantiate the wait.
 pub fn is_stopping(signal: &bool) -> bool {
     *signal
 }

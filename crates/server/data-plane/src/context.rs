@@ -1,5 +1,4 @@
-//! What handlers work with. [`Node`] contains the parts that every node has, and [`Broker`] the
-//! parts of a node that stores topics.
+//! The state shared by request handlers: [`Node`] on every node, and [`Broker`] on brokers.
 //!
 //! A broker's listener gives its handlers the `Broker`, and a controller's listener gives them only
 //! the `Node`. So a handler that a controller serves cannot depend on topics, which a node with
@@ -55,14 +54,14 @@ use super::schema_validation::SchemaValidation;
 use super::share::SharePartitions;
 use crate::net::follower_connections::FollowerConnections;
 
-/// What every node has in each of its roles. Every field synchronises itself.
+/// The state common to brokers and controllers. Every field does its own locking.
 pub struct Node {
     /// Returns the APIs that a kind of listener serves.
     pub apis_on: fn(ListenerKind) -> &'static ListenerApis,
     /// The current configs; see [`Node::config`].
     pub dynamic_config: Arc<DynamicConfig>,
     pub authentication: Arc<Authentication>,
-    /// Where the balancer meets the brokers, while this node is the active controller.
+    /// The brokers' long polls for balancer commands, while this node is the active controller.
     pub balancer_desk: Desk,
     pub balancer_status: Board,
     pub clock: Arc<dyn Clock>,
@@ -77,7 +76,7 @@ pub struct Node {
     pub quotas: Arc<Quotas>,
     /// The memory that large requests share, if it is limited.
     pub request_memory: Option<RequestMemory>,
-    /// Decides which warnings about malformed requests the log gets.
+    /// Rate-limits warnings about malformed requests.
     pub complaints: Complaints,
     pub rejected_records: RejectedRecords,
     /// Whether the cluster has a subscription to client metrics. [`Telemetry`] keeps it current.
@@ -91,12 +90,10 @@ pub struct Node {
 }
 
 impl Node {
-    /// Returns the current configs.
     pub fn config(&self) -> Arc<BrokerConfig> {
         self.dynamic_config.current()
     }
 
-    /// Returns the newest metadata.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.metadata.image()
     }
@@ -110,7 +107,7 @@ impl Node {
         self.dynamic_config.static_config().node_id
     }
 
-    /// Returns whether a request names a cluster, and not the one of this node.
+    /// Returns whether `cluster_id` is set and differs from this node's cluster id.
     pub fn is_other_cluster(&self, cluster_id: Option<&str>) -> bool {
         cluster_id.is_some_and(|id| id != self.cluster_id)
     }
@@ -120,7 +117,6 @@ impl Node {
         self.shutdown.subscribe()
     }
 
-    /// Returns whether the node is about to end.
     pub fn is_stopping(&self) -> bool {
         *self.shutdown.borrow()
     }
@@ -131,8 +127,7 @@ impl Node {
     }
 }
 
-/// What a node has in addition if it is a broker: topics, and the coordinators that store their
-/// state in topics.
+/// The state that only brokers have: replicas, and the coordinators that store state in topics.
 pub struct Broker {
     pub node: Arc<Node>,
     pub replicas: Arc<Replicas>,
@@ -184,7 +179,7 @@ impl Broker {
         self.image().features.level("share.version") >= 1
     }
 
-    /// Returns whether other brokers are there that can take over this one's partitions.
+    /// Returns whether any other broker can take over this broker's partitions.
     pub fn has_successors(&self) -> bool {
         self.image().cluster.brokers.values().any(|broker| broker.id != self.node_id() && broker.is_active())
     }

@@ -191,7 +191,6 @@ pub async fn handle_forwarded(node: &Node, client: &Peer, frame: Bytes) -> Resul
     Ok(Some(reply).filter(|_| !is_refused.load(Ordering::Relaxed)))
 }
 
-/// Returns the request's context and its body.
 fn read_header(node: &Node, peer: &Peer, frame: Bytes) -> Result<(RequestContext, Bytes), DispatchError> {
     let request_bytes = frame.len();
     let mut reader = Reader::new(frame);

@@ -1,18 +1,17 @@
 //! Incremental fetch sessions (KIP-227). A consumer names its partitions once. Its later requests
-//! contain only what has changed, and the responses contain only partitions with news. Sources:
+//! contain only what has changed, and the responses contain only partitions with updates. Sources:
 //! `FetchManager`, `FetchSession`, `FetchContext`.
 //!
 //! Invariants:
 //! - There are at most `max.incremental.fetch.session.cache.slots` sessions. A client that gets
 //!   none names all partitions in every request.
-//! - A session's epoch counts its requests, so that the broker notices a repeated or lost request
-//!   (INVALID_FETCH_SESSION_EPOCH).
-//! - A partition that had records in a response goes behind all others. So one that got none reaches
-//!   the front, which is the only place where a batch above the limits is sent (KIP-74).
-//! - A partition is *awake* or it *rests*. A request reads only those that are awake. One begins to
-//!   rest after a response that leaves nothing to say of it. It wakes when it changes, when a request
-//!   names it, and when the [`Viewpoint`] changes.
-//! - Only the latest request of a session takes its news, or lets partitions rest.
+//! - The session epoch detects a repeated or lost request (INVALID_FETCH_SESSION_EPOCH).
+//! - A partition that returned records moves to the back. So a starved one reaches the front, the
+//!   only position from which a batch above the limits is sent (KIP-74).
+//! - A partition is *awake* or *idle*, and requests read only awake ones. It goes idle when the
+//!   reader has caught up. It wakes when it changes, when a request names it, and when the
+//!   [`Viewpoint`] changes.
+//! - Only a session's latest request collects changed partitions or marks partitions idle.
 //!
 //! Differs: Kafka reads all partitions of a session for each request.
 //!
@@ -50,8 +49,8 @@ const EVICTION_MS: u64 = 120_000;
 /// No topic has a longer name. A request with one gets no session, because the name would be hashed
 /// for each partition while all sessions are locked.
 const MAX_NAME_BYTES: usize = 255;
-/// In this time every partition is read once, a few with each request; rounding down can double it.
-/// That limits the harm of a change that wakes nobody, such as one that a program makes to a log.
+/// Idle partitions are re-read once per this interval (up to twice as long), a few per request.
+/// This bounds the delay after a change without a wake-up, such as a direct write to the log.
 const SWEEP_MS: u64 = 300_000;
 
 /// A topic as the request names it: by id from version 13 on, and by name before.
@@ -74,26 +73,24 @@ pub struct WantedPartition {
     pub(crate) max_bytes: i32,
 }
 
-/// What a request says of the session that it wants.
+/// The properties of a request that determine its fetch session.
 #[derive(Clone, Debug)]
 pub(crate) struct SessionTerms {
     pub(crate) uses_topic_ids: bool,
-    /// The session of a follower. It can replace the sessions of clients, but they cannot replace
-    /// it.
+    /// Whether this is a follower's session, which can evict client sessions but not vice versa.
     pub(crate) is_privileged: bool,
-    /// The only principal that finds the session, if there is an authorizer.
+    /// The only principal that may use the session, if there is an authorizer.
     pub(crate) owner: Option<Arc<Principal>>,
     pub(crate) viewpoint: Viewpoint,
 }
 
-/// All that decides what a read of a partition returns, apart from the partition itself and the
-/// limits in bytes.
+/// The properties of a reader that affect the result of a read, apart from the byte limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Viewpoint {
     pub(crate) isolation: FetchIsolation,
     /// The id and epoch of the broker that fetches as a follower.
     pub(crate) follower: Option<(i32, i64)>,
-    /// The epoch with which that broker is registered, unless it is fenced.
+    /// The follower's registered broker epoch, or `None` if it is fenced.
     pub(crate) registered_epoch: Option<i64>,
     /// The client can read from followers.
     pub(crate) reads_followers: bool,
@@ -119,20 +116,19 @@ impl FetchContext {
         }
     }
 
-    /// Returns whether the request continues a session, which may have more partitions than `wanted`.
+    /// Returns whether the request continues a session, which may hold more than `wanted`.
     pub(crate) fn is_incremental(&self) -> bool {
         matches!(self.kind, Kind::Incremental(..))
     }
 
-    /// Has `waiter` woken when a partition that rests has changed.
+    /// Registers `waiter` to be woken when an idle partition changes.
     pub(crate) fn send_news_to(&self, waiter: &Arc<Waiter>) {
         if let Some(session) = self.kind.session() {
             session.news.send_to(waiter);
         }
     }
 
-    /// Adds the partitions that have woken to the end of `wanted`. Returns whether the follower wants
-    /// its response now.
+    /// Appends the woken partitions to `wanted`. Returns whether to respond at once.
     pub(crate) fn take_news(&mut self) -> bool {
         let Some(mut session) = self.kind.session() else { return false };
         for at in session.news.take() {
@@ -141,8 +137,7 @@ impl FetchContext {
         session.news.take_hurry()
     }
 
-    /// Leaves a partition out of the next requests, until the returned watch fires. Called after
-    /// [`FetchSessions::close`].
+    /// Marks a partition idle until the returned watch fires. Call after [`FetchSessions::close`].
     pub(crate) fn rest(&self, wanted: &WantedPartition) -> Option<Arc<Watch>> {
         let mut session = self.kind.session()?;
         let at = *session.index.get(&(wanted.topic.clone(), wanted.partition))?;
@@ -176,13 +171,13 @@ struct FetchSession {
     uses_topic_ids: bool,
     is_privileged: bool,
     viewpoint: Viewpoint,
-    /// A forgotten partition leaves a hole, because watches know the others by their positions.
+    /// A removed partition leaves `None`, because watches refer to partitions by index.
     partitions: Vec<Option<CachedPartition>>,
     /// The position of each partition in `partitions`.
     index: HashMap<(TopicKey, i32), usize>,
-    /// The highest turn that a partition has got.
+    /// The highest read-order number assigned so far.
     last_turn: u64,
-    /// The positions of all partitions that are awake. Between two requests it has others too.
+    /// The indexes of all awake partitions. Between requests it may contain stale entries.
     awake: Vec<usize>,
     news: Arc<News>,
     /// When the sweep last woke partitions, and the position at which it continues.
@@ -195,11 +190,10 @@ struct CachedPartition {
     wanted: WantedPartition,
     /// Requests read the partitions in the order of this number.
     turn: u64,
-    /// The value that the client knows, or -1 after an error, so that the client is also told when
-    /// the error has ended.
+    /// The last value sent to the client, or -1 after an error, so that recovery is reported too.
     high_watermark: i64,
     log_start_offset: i64,
-    /// Exists while the partition rests.
+    /// Set while the partition is idle.
     watch: Option<WatchGuard>,
 }
 
@@ -213,7 +207,6 @@ struct Slot {
     size: usize,
 }
 
-/// All sessions of a broker.
 #[derive(Debug)]
 pub struct FetchSessions {
     max_sessions: usize,
@@ -224,7 +217,6 @@ pub struct FetchSessions {
 struct State {
     slots: HashMap<i32, Slot>,
     random: Random,
-    /// The number of sessions that were replaced by others.
     evictions: u64,
 }
 
@@ -239,7 +231,6 @@ impl FetchSessions {
         (state.slots.len(), state.slots.values().map(|slot| slot.size).sum())
     }
 
-    /// Returns the number of sessions that were replaced by others since the start.
     pub fn evictions(&self) -> u64 {
         self.state.lock().evictions
     }
@@ -320,7 +311,7 @@ impl FetchSessions {
         }
     }
 
-    /// Creates a session. Returns 0 if there is no room for one.
+    /// Creates a session. Returns 0 if the cache is full.
     fn create(&self, wanted: &[WantedPartition], results: &[(TopicKey, PartitionData)], terms: SessionTerms, now_ms: u64) -> i32 {
         let SessionTerms { uses_topic_ids, is_privileged, owner, viewpoint } = terms;
         if self.max_sessions == 0 {
@@ -414,7 +405,7 @@ impl FetchSession {
         }
     }
 
-    /// Wakes all partitions too, because their positions change.
+    /// Compacts `partitions`. This changes their indexes, so it wakes all of them.
     fn close_holes(&mut self) {
         self.partitions.retain(Option::is_some);
         for (at, cached) in self.partitions.iter_mut().flatten().enumerate() {
@@ -424,7 +415,7 @@ impl FetchSession {
         self.awake = (0..self.partitions.len()).collect();
     }
 
-    /// Wakes the partition at this position, and returns it if it has rested.
+    /// Wakes the partition at this index, and returns it if it was idle.
     fn wake(&mut self, at: usize) -> Option<&WantedPartition> {
         let cached = self.partitions.get_mut(at)?.as_mut()?;
         drop(cached.watch.take()?);
@@ -432,7 +423,7 @@ impl FetchSession {
         Some(&cached.wanted)
     }
 
-    /// Returns the partitions that a request must read, in the order of their turns.
+    /// Returns the partitions that a request must read, in read order.
     fn begin_request(&mut self, terms: SessionTerms, now_ms: u64) -> Vec<WantedPartition> {
         let count = self.partitions.len();
         let mut due = (now_ms.saturating_sub(self.swept_ms).min(SWEEP_MS) * count as u64 / SWEEP_MS) as usize;
@@ -445,7 +436,7 @@ impl FetchSession {
             }
             (self.swept_ms, self.sweep_at) = (now_ms, (self.sweep_at + due) % count);
         }
-        // Only now, because the request must not count for a partition that it may fail to read.
+        // Recorded last, so that the fetch time is not credited to a partition whose read may fail.
         self.news.note_fetch(now_ms);
         for at in self.news.take() {
             self.wake(at);
@@ -470,8 +461,7 @@ impl FetchSession {
 }
 
 impl CachedPartition {
-    /// Returns whether the response must include this partition, and remembers what the client is
-    /// told.
+    /// Returns whether the response must include this partition, and caches the values sent.
     fn is_news(&mut self, data: &PartitionData) -> bool {
         let mut news = has_records(data) || data.preferred_read_replica >= 0 || data.diverging_epoch.epoch >= 0;
         if self.high_watermark != data.high_watermark {

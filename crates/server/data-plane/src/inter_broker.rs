@@ -1,8 +1,8 @@
 //! Calls to the other brokers of the cluster, on the listener that `inter.broker.listener.name`
 //! names. Source: `InterBrokerSendThread`.
 //!
-//! A coordinator is the leader of a partition of its topic, so [`InterBroker::leader`] finds both.
-//! What this broker leads itself is reached by a function call and never comes here.
+//! A coordinator is the leader of a partition of its topic, so [`InterBroker::leader`] finds
+//! coordinators too. Partitions led by this broker are called directly, without this module.
 
 pub(crate) mod batches;
 // Not `cfg(test)`, because the tests of another crate use it too.
@@ -20,12 +20,11 @@ use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::protocol::codec::{Message as _, Request};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// How long it may take to connect to another broker.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A longer response closes the connection.
 const MAX_RESPONSE_BYTES: usize = 100 << 20;
 
-/// The other brokers, as the metadata describes them. Shared as an `Arc`.
+/// A client for the other brokers, with addresses from the metadata.
 pub struct InterBroker {
     broker_id: i32,
     listener_name: String,
@@ -35,7 +34,7 @@ pub struct InterBroker {
     troubles: Troubles,
 }
 
-/// The place of a partition's leader.
+/// Whether a partition's leader is this broker or another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leader {
     ThisBroker,
@@ -63,8 +62,7 @@ impl InterBroker {
         })
     }
 
-    /// Returns the broker that leads a partition, or `None` if there is no leader or no such
-    /// partition.
+    /// Returns a partition's leader, or `None` if it is leaderless or unknown.
     pub fn leader(&self, topic: &str, partition: i32) -> Option<Leader> {
         match self.metadata.image().topics.partition(topic, partition)?.leader {
             id if id == self.broker_id => Some(Leader::ThisBroker),

@@ -1,4 +1,4 @@
-//! Logs why a producer's records were rejected, because many producers drop them without saying why.
+//! Logs why a producer's records were rejected, because many producers drop them silently.
 //!
 //! Invariant: each topic and error code gets one warning a minute, and no client can make the log or
 //! this state grow faster than `MAX_WARNINGS` allows.
@@ -10,7 +10,7 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 const PERIOD_MS: u64 = 60_000;
-/// The most warnings in one period.
+/// The maximum number of warnings per period.
 const MAX_WARNINGS: usize = 100;
 
 /// Errors of normal operation, after which a client refreshes its metadata or waits, and retries.

@@ -11,8 +11,7 @@ pub enum Reply {
     Frame(Frame),
     /// Sends nothing, because the client expects no response (Produce with `acks=0`).
     Nothing,
-    /// Closes the connection, because this is the only way to tell this client that there was an
-    /// error. The text is for the log.
+    /// Closes the connection, the only way to signal an error to this client. The string is logged.
     Close(String),
 }
 
@@ -33,7 +32,7 @@ pub enum DispatchError {
     Unencodable { key: ApiKey, version: i16, source: EncodeError },
 }
 
-/// Names a request in a message.
+/// Returns the API's name for error messages.
 fn name(key: ApiKey) -> &'static str {
     if key == ApiKey::LATER { "Envelope (or an API newer than Kafka 4.3)" } else { key.name() }
 }
@@ -42,10 +41,8 @@ fn name(key: ApiKey) -> &'static str {
 pub trait IntoReply {
     fn into_reply(self, ctx: &RequestContext) -> Result<Reply, DispatchError>;
 
-    /// Returns whether the client gets a response.
     fn has_response(&self) -> bool;
 
-    /// Sets the throttle time in the response.
     fn set_throttle_time_ms(&mut self, throttle_ms: u32);
 
     /// Calls `visit` with every error code of the response.

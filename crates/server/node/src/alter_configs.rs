@@ -1,11 +1,10 @@
-//! What a broker checks in AlterConfigs and IncrementalAlterConfigs before the controller sees
-//! them: the form of the request, and whether this broker can still work with its configs after the
-//! change.
+//! Broker-side validation of AlterConfigs and IncrementalAlterConfigs before forwarding: that the
+//! request is well-formed, and that this broker can run with the resulting configs.
 //!
 //! Sources: `ConfigAdminManager`, `RuntimeLoggerManager`.
 //!
-//! Differs: Kafka tries a broker's new values before it checks the client's rights. Here the rights
-//! come first, because trying a value may read files.
+//! Differs: Kafka tries a broker's new values before authorizing the client. Here authorization
+//! comes first, because trying a value may read files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,10 +42,10 @@ pub(crate) struct Alteration<'a> {
     pub(crate) changes: Vec<Change<'a>>,
 }
 
-/// The broker's answer for one resource: an error code and a text.
+/// The result for one resource: an error code and message.
 pub(crate) type Verdict = (ErrorCode, Option<String>);
 
-/// The way that a request has come, which says what has been checked before.
+/// How a request reached this node, which determines what was already validated.
 #[derive(Clone, Copy)]
 pub(crate) enum Via<'a> {
     /// A client has sent it to this broker.
@@ -80,8 +79,7 @@ pub(crate) fn authorize(access: Access<'_>, listener: ListenerKind, alteration: 
     allowed.map_err(|error| (error, (!is_of_loggers).then(|| error.message().to_owned())))
 }
 
-/// Returns the broker's answers, in the order of `alterations`. An answer is `None` if the
-/// controller must answer.
+/// Returns the local result for each alteration, or `None` if the controller must handle it.
 pub(crate) fn preprocess(
     config: &DynamicConfig,
     via: Via<'_>,
@@ -103,8 +101,7 @@ pub(crate) fn preprocess(
     alterations.iter().map(verdict).collect()
 }
 
-/// Fills the gaps that [`preprocess`] has left with the controller's answers, which are given by the
-/// type and the name of their resource.
+/// Merges the controller's results, keyed by resource type and name, into those of [`preprocess`].
 pub(crate) fn complete(
     alterations: &[Alteration<'_>],
     verdicts: Vec<Option<Verdict>>,

@@ -1,7 +1,7 @@
 //! Tells the active controller where this controller listens and which features it supports,
 //! whenever the metadata does not say so. Source: Kafka's `ControllerRegistrationManager`, KIP-919.
 //!
-//! A controller that becomes active registers itself, so this is for all others.
+//! The active controller registers itself directly, so only standby controllers need this.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use ottla_wire::protocol::messages::ControllerRegistrationRequest;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-/// The pause after the first failed attempt. It doubles up to the longest one.
+/// The initial retry backoff, which doubles up to the maximum.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
@@ -41,7 +41,7 @@ async fn keep_registered(Node { controller, metadata, .. }: &Node, registration:
             pause = (2 * pause).min(LONGEST_PAUSE);
         } else {
             info!("registered as controller {}", registration.controller_id);
-            // No image shows a registration that somebody removes at once.
+            // Time out, because a registration that is removed at once never appears in an image.
             let _ = timeout(LONGEST_PAUSE, metadata.wait_for(|image| !is_missing(image, &registration))).await;
             pause = FIRST_PAUSE;
         }

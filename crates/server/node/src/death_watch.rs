@@ -1,9 +1,9 @@
 //! How the active controller notices at once that the process of a broker has ended. Kafka waits
 //! until the broker's session runs out, and its partitions have no leader for that time.
 //!
-//! Silence proves nothing, because the broker may be slow or cut off. Nor does a refused connection
-//! alone, because a firewall or a load balancer refuses for living brokers too. So a session ends
-//! early only if all of this holds:
+//! Missed heartbeats prove nothing, as the broker may be slow or partitioned. Nor does a refused
+//! connection alone, because a firewall or a load balancer refuses for living brokers too. So a
+//! session ends early only if all of this holds:
 //!
 //! 1. The broker's listener has accepted a connection of this node since the broker registered.
 //! 2. The connection for its heartbeats has closed. A new controller has seen none yet; it suspects
@@ -32,18 +32,17 @@ use tracing::{info, warn};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait before the second attempt after a refused connection.
 const SECOND_ATTEMPT: Duration = Duration::from_millis(10);
-/// How many living brokers are compared with one that refuses, and how long each may take.
+/// How many live brokers are probed to rule out a network fault, and the timeout of each probe.
 const WITNESSES: usize = 3;
 const WITNESS_TIMEOUT: Duration = Duration::from_millis(100);
-/// The pause before the same broker is looked at again. It doubles up to the longest one, for a
-/// suspect and for a broker that cannot be reached.
+/// The initial probe backoff. It doubles up to separate limits for suspect and unreachable brokers.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_SUSPECT_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_UNREACHED_PAUSE: Duration = Duration::from_secs(30);
-/// The log says that a broker is not watched when the pause has grown to this.
+/// The backoff at which a warning is logged that a broker cannot be monitored.
 const WARNING_PAUSE: Duration = Duration::from_secs(2);
 
-/// What a broker's listener does with a connection.
+/// The result of connecting to a broker's listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Listener {
     Accepts,
@@ -55,7 +54,7 @@ enum Listener {
 /// A process of a broker, by its id and its epoch.
 type Process = (i32, i64);
 
-/// What the watch knows of one process.
+/// The monitoring state of one broker process.
 struct Watched {
     /// The listener that has accepted a connection; `None` while the broker is not watched.
     address: Option<Address>,
@@ -75,7 +74,7 @@ impl Watched {
 enum Probed {
     /// The listener of a broker that was not watched yet, if one accepts.
     Reached(Option<Address>),
-    /// A suspect was looked at, and its session was ended if its process has.
+    /// A suspected broker was probed, and its session was ended if its process is dead.
     Examined { has_ended: bool },
 }
 
@@ -191,7 +190,7 @@ impl Watch {
         watched.is_probed = false;
         watched.next_probe = Instant::now() + watched.pause;
         match probed {
-            // The image shows the fencing soon. Until then only a listener that accepts counts.
+            // The broker is fenced soon. Stop monitoring it until its listener accepts again.
             Probed::Examined { has_ended: true } => watched.address = None,
             Probed::Examined { has_ended: false } => watched.pause = (2 * watched.pause).min(LONGEST_SUSPECT_PAUSE),
             Probed::Reached(None) => {
@@ -233,8 +232,8 @@ async fn first_accepting(addresses: Vec<Address>) -> Option<Address> {
     None
 }
 
-/// Ends the session of a suspect if all its `ports` refuse, and the network does not refuse the
-/// `witnesses` too. Returns whether it did.
+/// Ends a suspected broker's session if all its `ports` refuse connections while the live reference
+/// brokers do not. Returns whether it did.
 async fn examine(node: &Node, (broker_id, broker_epoch): Process, ports: Vec<Address>, witnesses: Vec<(i32, Address)>) -> bool {
     for address in &ports {
         if listener(address).await != Listener::Refuses {
@@ -243,7 +242,7 @@ async fn examine(node: &Node, (broker_id, broker_epoch): Process, ports: Vec<Add
     }
     let mut is_network = false;
     for (id, address) in &witnesses {
-        // A witness may have died together with the suspect.
+        // A reference broker may have died together with the suspected one.
         if node.heartbeat_connections.has(*id) {
             is_network = connect(address, WITNESS_TIMEOUT).await == Listener::Refuses;
             if !is_network {

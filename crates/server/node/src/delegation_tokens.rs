@@ -15,7 +15,7 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::tasks::is_stopping;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// The times in the response to a request that a handler refuses.
+/// The timestamp value in error responses.
 pub(super) const NO_TIME: i64 = -1;
 
 /// Refuses a client that has not proved its identity, or has done so with a token. Otherwise one
@@ -36,7 +36,7 @@ pub(super) fn key(node: &Node) -> Option<TokenKey> {
     node.config().value("delegation.token.secret.key").as_str().and_then(TokenKey::new)
 }
 
-/// Lets the active controller decide about a client's request.
+/// Forwards a client's request to the active controller.
 pub(super) async fn ask_controller<Q>(node: &Node, ctx: &RequestContext, request: Q) -> Q::Response
 where
     Q: Refuse<Response: TryFrom<OperationResponse>>,

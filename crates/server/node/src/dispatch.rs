@@ -17,12 +17,11 @@ use ottla_wire::protocol::api_key::Api;
 
 use crate::handlers;
 
-/// Calls a handler if the client has the rights that the table asks for:
+/// Calls a handler if the client has the permission that the table requires:
 /// - `Nothing`: every client is served.
-/// - `Cluster(operation)`: a client that may not do this on the cluster never reaches the handler.
-///   `ClusterAction` is the right of nodes, whose requests no quota holds back.
-/// - `PerItem`: the rights or the refusal depend on the request, so the handler asks
-///   `Node::access`. `tests/it/authorization` tries every API without rights.
+/// - `Cluster(operation)`: checked before the handler. `ClusterAction` also exempts from quotas.
+/// - `PerItem`: the check depends on the request, so the handler calls `Node::access`.
+///   `tests/it/authorization` tries every API without permissions.
 macro_rules! authorized {
     (Nothing, $node:ident, $ctx:ident, $request:ident, $handle:expr) => {
         $handle

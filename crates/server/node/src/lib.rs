@@ -38,13 +38,13 @@ pub mod internal {
     use crate::node::serve::ReadTopics;
     pub use crate::node::serve::check::check_start;
 
-    /// What a node needs to check records against schemas, which this crate does not know.
+    /// The interfaces through which the executable supplies schema validation to a node.
     pub mod schema_validation {
         pub use ottla_control_plane::schema_validation::validator::{Attempt, OpenValidator, TopicValidator, Validator, Verdict};
         pub use ottla_controller::schema_validation::{Rule, Rules, Strategy};
     }
 
-    /// Returns the command of a service's process. It is hidden, because only a node runs it.
+    /// Returns the hidden subcommand with which a node runs a co-located service.
     pub fn service_command() -> clap::Command {
         clap::Command::new(child::COMMAND).about("Run a service for the node that has started this process").hide(true)
     }
@@ -54,8 +54,7 @@ pub mod internal {
         serve::command_with(companions)
     }
 
-    /// As [`serve::main`], with `--with` for these services, and able to validate schemas and to
-    /// read a topics file.
+    /// As [`serve::main`], plus `--with` services, schema validation and topics files.
     pub fn serve_main(
         args: Vec<OsString>,
         companions: &[Companion],

@@ -1,6 +1,6 @@
-//! How the services of `ottla serve --with` are, for `ottla health` and the metrics. A process has one
-//! set of services. Under `--nodes` they belong to the parent of the nodes, which sends each node the
-//! list as a line on its standard input.
+//! The status of the services of `ottla serve --with`, for `ottla health` and the metrics. A
+//! process has one set of services. Under `--nodes` they belong to the parent of the nodes, which
+//! sends each node the list as a line on its standard input.
 
 use std::sync::LazyLock;
 
@@ -8,7 +8,7 @@ use ottla_service::exposition::{Exposition, Labels};
 use ottla_wire::internal::service_report::{self, ServiceReport, State};
 use tokio::sync::watch;
 
-/// The variable that tells a node to read those lines.
+/// The environment variable that tells a node to read service states from standard input.
 pub(crate) const ON_STDIN: &str = "OTTLA_SERVICES_ON_STDIN";
 
 static SERVICES: LazyLock<watch::Sender<Vec<ServiceReport>>> = LazyLock::new(watch::Sender::default);

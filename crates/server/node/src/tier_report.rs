@@ -1,5 +1,4 @@
-//! Gathers what a broker knows of its bucket, for `ottla health` and the metrics. It asks neither
-//! the store nor a disk.
+//! Builds the tiered storage report for `ottla health` and the metrics, without any I/O.
 
 use ottla_data_plane::context::Broker;
 use ottla_tiered_storage::report::{PartitionReport, Sizes, TierReport};

@@ -1,10 +1,9 @@
-//! Decides when a client's batch may be appended, so that no append delays other requests for long.
+//! Schedules client appends, so that an expensive one does not delay other requests.
 //!
-//! An append runs on the thread of its request, and there are only as many of these threads as
-//! processors. A compressed batch can inflate to many thousand times its size. So the queue first
-//! inflates a limited amount, on the request's own thread, and that is all that a usual batch needs.
-//! A larger one waits for its turn, and during its append the runtime moves other requests off the
-//! thread.
+//! Appends run on request threads, of which there is one per CPU, and a batch can decompress to
+//! thousands of times its size. So the queue first decompresses a bounded amount inline, which
+//! covers a typical batch. A larger one waits for a permit, and the runtime moves other requests
+//! off the thread during its append.
 
 use std::sync::Arc;
 
@@ -19,10 +18,10 @@ use super::partition::Partition;
 
 /// Records above this size take long to compress with another codec.
 const HEAVY_RECOMPRESSION_BYTES: usize = 64 * 1024;
-/// After an append that took this long, other requests have their turn.
+/// After an append that took this long, the task yields to other requests.
 const LONG_APPEND_MS: u64 = 2;
 
-/// The turns of appends that may take long.
+/// Limits the number of expensive appends that run concurrently.
 pub struct AppendQueue {
     clock: Arc<dyn Clock>,
     heavy: Semaphore,
@@ -41,7 +40,7 @@ impl AppendQueue {
         AppendQueue { clock, heavy: Semaphore::new(turns), inflaters: Inflaters::default(), trusts_compressed_batches: false }
     }
 
-    /// Sets whether the header of a compressed batch may stand for its records.
+    /// Sets whether to trust a compressed batch's header without decompressing its records.
     #[doc(hidden)]
     pub fn trusting(self, trusts_compressed_batches: bool) -> AppendQueue {
         AppendQueue { trusts_compressed_batches, ..self }
@@ -53,13 +52,12 @@ impl AppendQueue {
         self.inflaters.release();
     }
 
-    /// Waits for the turn of `batch`, then runs `append`, which appends it to `partition`. Returns
-    /// the result of `append`.
+    /// Runs `append` for `batch`, after waiting for a permit if the batch is expensive.
     pub async fn run<T>(&self, partition: &Partition, batch: &BatchView<'_>, append: impl FnOnce() -> T) -> T {
         self.run_inspected(partition, batch, None, |_| append()).await
     }
 
-    /// Inflates a compressed batch with a limited effort, and shows it to `read` if that was enough.
+    /// Decompresses a batch up to a limit, and passes it to `read` if it fit.
     #[doc(hidden)]
     pub fn inflate(&self, batch: &BatchView<'_>, read: &mut dyn FnMut(&BatchView<'_>)) -> Content {
         validation::inspect_and_read(&self.inflaters, batch, read)
@@ -81,8 +79,8 @@ impl AppendQueue {
             return self.run_heavy(|| append(content)).await;
         }
         let appended = append(content);
-        // A request may contain a thousand batches, which each inflate in less than a millisecond.
-        // The clock then moves during some of them.
+        // A request may hold a thousand batches that each decompress in under a millisecond, so
+        // yield at every clock tick.
         let long_ms = if matches!(content, Content::Inflated { .. }) { 1 } else { LONG_APPEND_MS };
         if self.clock.monotonic_ms().saturating_sub(started_ms) >= long_ms {
             tokio::task::yield_now().await;
@@ -90,8 +88,7 @@ impl AppendQueue {
         appended
     }
 
-    /// Returns what a limited effort shows of a batch's records, and whether its append may take
-    /// long.
+    /// Inspects a batch at bounded cost. Returns its content and whether the append is expensive.
     fn inspect(&self, partition: &Partition, batch: &BatchView<'_>, known: Option<&Content>) -> (Content, bool) {
         let Some(codec) = batch.header().compression().ok().filter(|&codec| codec != Compression::None) else {
             return (Content::Unknown, false);
@@ -113,10 +110,10 @@ impl AppendQueue {
         }
     }
 
-    /// Runs work that may take long, when it has its turn.
+    /// Acquires a permit and runs expensive work.
     #[doc(hidden)]
     pub async fn run_heavy<T>(&self, append: impl FnOnce() -> T) -> T {
-        // Appends to a disk that hangs may keep all turns.
+        // Appends to a hung disk may hold all permits, so stop waiting if a disk stalls.
         let _turn = Box::pin(unless_stalled(is_any_stalled, self.heavy.acquire())).await;
         tokio::task::block_in_place(append)
     }
@@ -140,7 +137,7 @@ mod tests {
             tokio::spawn(async move {
                 let append = || {
                     most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-                    // Long enough for the others to come in, if they were let in.
+                    // Gives other appends a chance to enter if the limit is broken.
                     std::thread::yield_now();
                     running.fetch_sub(1, Ordering::SeqCst);
                     number

@@ -1,6 +1,5 @@
-//! The partitions that one fetcher copies from one leader: what it asks for, and what becomes of the
-//! responses. Pure but for the logs; [`super::fetcher`] has the tasks and connections. Source:
-//! `AbstractFetcherThread`.
+//! The fetch state of the partitions that one fetcher replicates from one leader. Its only I/O is
+//! to the logs; [`super::fetcher`] has the tasks and connections. Source: `AbstractFetcherThread`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,15 +15,15 @@ use super::leader_session::{LeaderSession, PartitionKey};
 use super::partition::{FetchedRecords, Partition, PartitionAppendError};
 use super::tier_rebuild::{Cause, Outcome};
 
-/// How long at most a partition is not fetched after the limit for copies was exceeded.
+/// The maximum pause of a partition after the replication quota was exceeded.
 const THROTTLE_PAUSE_MS: u64 = 100;
-/// A fetch from this offset in the leader's own epoch diverges. So the leader does not count it, and
-/// responds with the start and the end of its log. ListOffsets would need a right on the topic.
+/// A fetch offset that always diverges in the leader's epoch. The leader returns its log start and
+/// end without counting the fetch as progress. ListOffsets would need an ACL on the topic.
 const BEYOND_EVERY_LOG: i64 = i64::MAX;
 
-/// How long a follower that is far behind copies before it asks again how far the uploads are.
+/// How often a lagging follower checks whether it can skip ahead to the uploaded offset.
 const SKIP_AGAIN_MS: u64 = 1000;
-/// The same after the store has failed twice, so that copying gets most of the time.
+/// Replaces [`SKIP_AGAIN_MS`] after two store failures, so that replication gets most of the time.
 const SKIP_AFTER_FAILURES_MS: u64 = 60_000;
 
 /// The rebuilds of a tiered partition; see [`super::tier_rebuild`].
@@ -42,10 +41,9 @@ struct Followed {
     leader_epoch: i32,
     /// When a response last left the follower with all committed records.
     caught_up_ms: Option<u64>,
-    /// The log is known to continue the leader's. This is decided once, before the first fetch and
-    /// after each cut, because from then on the leader may be adding the replica to the ISR.
+    /// Whether the log is known to continue the leader's. Checked only before the first fetch and
+    /// after a truncation, because later the leader may be adding the replica to the ISR.
     is_start_settled: bool,
-    /// The number of failures in a row.
     failures: u32,
 }
 
@@ -73,8 +71,8 @@ impl Followed {
         Ok(position)
     }
 
-    /// The leader's high watermark waits for the ISR, and for a follower that was caught up within
-    /// `replica.lag.time.max.ms`. To throttle one of those would stall the producers.
+    /// Returns whether the replication quota applies. It exempts ISR members and followers caught
+    /// up within `replica.lag.time.max.ms`: the high watermark, and so producers, wait for them.
     fn is_throttled(&self, host: &Host, now_ms: u64) -> bool {
         self.caught_up_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) > host.max_lag_ms)
             && host.follower_throttle.applies_to(&host.image(), host.broker_id, self.partition.topic_partition())
@@ -82,16 +80,16 @@ impl Followed {
     }
 }
 
-/// The partitions that are copied from one leader.
+/// The partitions that one fetcher replicates from one leader.
 pub(crate) struct Copies {
     leader: i32,
     host: Arc<Host>,
     /// `replica.fetch.backoff.ms`.
     max_backoff_ms: u64,
     followed: BTreeMap<PartitionKey, Followed>,
-    /// What the next request must say.
+    /// The incremental fetch session with the leader.
     pub(crate) session: LeaderSession,
-    /// The partitions that are not fetched before a moment, after a failure.
+    /// The partitions in backoff, with the time of their next fetch.
     retries: BTreeMap<PartitionKey, u64>,
     rebuilds: BTreeMap<PartitionKey, Rebuilds>,
     /// The partitions whose position must not be reported before a sync.
@@ -112,7 +110,7 @@ impl Copies {
         }
     }
 
-    /// Copies a partition while it has this leader epoch.
+    /// Starts replicating a partition under this leader epoch.
     pub(crate) fn follow(&mut self, key: PartitionKey, partition: Arc<Partition>, leader_epoch: i32) {
         self.leave(key);
         self.followed.insert(key, Followed { partition, leader_epoch, caught_up_ms: None, is_start_settled: false, failures: 0 });
@@ -139,8 +137,7 @@ impl Copies {
         self.session.order.remove(&key);
     }
 
-    /// Begins again with the partitions whose pause is over, and returns the milliseconds until the
-    /// next.
+    /// Resumes partitions whose backoff has ended. Returns the milliseconds to the next retry.
     pub(crate) fn retry(&mut self) -> Option<u64> {
         let now_ms = self.host.clock.monotonic_ms();
         let due: Vec<PartitionKey> = self.retries.iter().filter(|&(_, &at_ms)| at_ms <= now_ms).map(|(&key, _)| key).collect();
@@ -151,8 +148,8 @@ impl Copies {
         self.retries.values().min().map(|&at_ms| at_ms.saturating_sub(now_ms))
     }
 
-    /// Waits until the next request reports no record that `flush.messages` wants synced and that is
-    /// not. The syncs have begun with the appends, so they overlap.
+    /// Waits for the fsyncs that `flush.messages` requires before the next fetch reports the new
+    /// offsets. They started with the appends, so they run concurrently.
     pub(crate) async fn synced(&mut self) {
         while let Some(key) = self.syncing.pop() {
             let Some(followed) = self.followed.get(&key) else { continue };
@@ -166,8 +163,7 @@ impl Copies {
         }
     }
 
-    /// Takes what the leader responds for one partition, and adds to `unsettled` what else has to
-    /// happen before that can be copied further.
+    /// Applies one partition's fetch response, and records any follow-up work in `unsettled`.
     pub(crate) fn take(&mut self, key: PartitionKey, data: &PartitionData, unsettled: &mut Unsettled) {
         let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
         if !records_of(data).is_empty() {
@@ -178,7 +174,7 @@ impl Copies {
             ErrorCode::None if asked.fetch_offset == BEYOND_EVERY_LOG => {
                 return self.restart(key, Ok(data.log_start_offset), Ok(data.diverging_epoch.end_offset));
             }
-            // Nothing else in the response counts until the logs agree.
+            // Ignore the rest of the response until the divergence is resolved.
             ErrorCode::None if data.diverging_epoch.epoch >= 0 => {
                 let leader = EpochEnd { epoch: data.diverging_epoch.epoch, end_offset: data.diverging_epoch.end_offset };
                 return unsettled.diverging.push((key, leader));
@@ -206,7 +202,7 @@ impl Copies {
         self.settle(key, result);
     }
 
-    /// Stops fetching a partition until its rebuild has sent its outcome and [`Copies::resume`] is called.
+    /// Stops fetching a partition until its rebuild finishes and [`Copies::resume`] is called.
     pub(crate) fn suspend(&mut self, key: PartitionKey, cause: Cause) -> oneshot::Sender<Outcome> {
         let (sender, receiver) = oneshot::channel();
         self.session.forget(key);
@@ -214,7 +210,7 @@ impl Copies {
         sender
     }
 
-    /// Goes on with a partition if its rebuild has ended.
+    /// Resumes fetching a partition if its rebuild has finished.
     pub(crate) fn resume(&mut self, key: PartitionKey) {
         let (Some(followed), Some(rebuilds)) = (self.followed.get(&key), self.rebuilds.get_mut(&key)) else { return };
         let Some((cause, Ok(outcome))) = rebuilds.running.as_mut().map(|(cause, outcome)| (*cause, outcome.try_recv())) else { return };
@@ -223,7 +219,7 @@ impl Copies {
             Rebuilds { running: None, next_skip_ms: now_ms + if failures > 1 { SKIP_AFTER_FAILURES_MS } else { SKIP_AGAIN_MS }, failures };
         let Err(problem) = outcome else { return self.begin(key) };
         let name = followed.partition.topic_partition();
-        // The first try often comes a moment before the list of segments has the latest.
+        // The first attempt often fails because the remote segment list lags slightly.
         if failures > 1 && failures.is_power_of_two() {
             warn!("{name}: could not continue after the records in remote storage, trying again: {problem}");
         }
@@ -235,15 +231,14 @@ impl Copies {
         }
     }
 
-    /// Goes on after the log was cut.
+    /// Resumes fetching after the log was truncated.
     pub(crate) fn changed(&mut self, key: PartitionKey, position: Result<Position, PartitionAppendError>) {
         let asked = self.session.position(key);
         self.followed.entry(key).and_modify(|followed| followed.is_start_settled = false);
         self.settle(key, changed_from(asked, position));
     }
 
-    /// Goes on with a partition whose offsets the leader may not share. The leader has said where
-    /// its log begins and ends.
+    /// Resets a possibly out-of-range partition from the leader's log start and end offsets.
     pub(crate) fn restart(&mut self, key: PartitionKey, start: Result<i64, ErrorCode>, end: Result<i64, ErrorCode>) {
         let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
         let restarted = match (start, end) {
@@ -254,8 +249,7 @@ impl Copies {
         self.settle(key, restarted);
     }
 
-    /// Goes on with a partition from its new position, later if there was an error, or not at all if
-    /// the partition has or will have another leader epoch.
+    /// Resumes fetching at the new position, backs off on error, or stops on a leader epoch change.
     fn settle(&mut self, key: PartitionKey, result: Result<Position, PartitionAppendError>) {
         let Some(followed) = self.followed.get_mut(&key) else { return };
         let error = match result {
@@ -268,7 +262,7 @@ impl Copies {
                 let host = &self.host;
                 let now_ms = host.clock.monotonic_ms();
                 if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms) {
-                    // All come back together, or the first one would use up the limit every time.
+                    // Resume them together, or the first partition would always use up the quota.
                     self.retries.insert(key, (now_ms + 1).next_multiple_of(THROTTLE_PAUSE_MS));
                     return self.session.forget(key);
                 }
@@ -294,7 +288,7 @@ impl Copies {
             PartitionAppendError::Refused(ErrorCode::TopicAuthorizationFailed) if followed.failures == 1 => {
                 warn!("{name}: broker {} does not say where its log starts; give the brokers Describe on the topic", self.leader);
             }
-            PartitionAppendError::Refused(_) => debug!("{name}: broker {} refuses to be copied: {error}", self.leader),
+            PartitionAppendError::Refused(_) => debug!("{name}: broker {} rejected the replica fetch: {error}", self.leader),
         }
         let pause_ms = backoff_ms(followed.failures, self.max_backoff_ms);
         self.retries.insert(key, self.host.clock.monotonic_ms() + pause_ms);
@@ -306,7 +300,7 @@ fn records_of(data: &PartitionData) -> &[u8] {
     data.records.as_ref().and_then(|records| records.as_bytes()).map_or(&[], |bytes| bytes)
 }
 
-/// The partitions that a response does not let the follower copy further.
+/// The partitions that need truncation, an offset reset or a rebuild before the next fetch.
 #[derive(Default)]
 pub(crate) struct Unsettled {
     /// The leader's log has diverged, with the epoch that both may have in common.
@@ -317,8 +311,7 @@ pub(crate) struct Unsettled {
     pub(crate) tiered: Vec<(PartitionKey, Cause)>,
 }
 
-/// Treats a position that did not change as an error, because the leader would only say the same
-/// again at once.
+/// Treats an unchanged position as an error, to avoid a busy loop of identical responses.
 fn changed_from(asked: Option<Position>, result: Result<Position, PartitionAppendError>) -> Result<Position, PartitionAppendError> {
     match result {
         Ok(position) if Some(position) == asked => Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange)),

@@ -1,9 +1,7 @@
-//! What replication counts for the metrics. Sources: `BrokerTopicStats`, `FetcherLagStats`,
-//! `FailedPartitions`.
+//! Replication metrics. Sources: `BrokerTopicStats`, `FetcherLagStats`, `FailedPartitions`.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-/// The counters of a broker.
 #[derive(Debug, Default)]
 pub struct Counters {
     /// What this broker has copied from leaders.
@@ -31,7 +29,7 @@ impl CopiedBytes {
     }
 }
 
-/// How the copying of one partition goes. It has a meaning only while this broker follows.
+/// The replication status of one partition. Valid only while this broker is a follower.
 #[derive(Debug, Default)]
 pub struct CopyState {
     leader_high_watermark: AtomicI64,
@@ -39,19 +37,18 @@ pub struct CopyState {
 }
 
 impl CopyState {
-    /// Notes that the log has taken a response with this high watermark.
+    /// Records a successful append, and the leader's high watermark.
     pub(super) fn copied(&self, leader_high_watermark: i64) {
         self.leader_high_watermark.store(leader_high_watermark, Ordering::Relaxed);
         self.has_failed.store(false, Ordering::Relaxed);
     }
 
-    /// Notes that the log has refused what the leader sent.
+    /// Records that the log rejected the leader's records.
     pub(super) fn failed(&self) {
         self.has_failed.store(true, Ordering::Relaxed);
     }
 
-    /// Returns the number of committed records that a log with this end lacks, as far as the leader
-    /// has told.
+    /// Returns how far `log_end_offset` is behind the last known leader high watermark.
     pub fn lag(&self, log_end_offset: i64) -> i64 {
         self.leader_high_watermark.load(Ordering::Relaxed).saturating_sub(log_end_offset).max(0)
     }

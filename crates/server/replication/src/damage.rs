@@ -1,5 +1,5 @@
-//! What a broker knows of the damage in its logs beyond the logs themselves: how their repair goes,
-//! and the counts for `ottla health` and the metrics. See `storage::damage` of the log.
+//! Tracks the repair status of corrupt logs, and the counts for `ottla health` and the metrics. See
+//! also `storage::damage` in `ottla-log`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,10 +12,10 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
-/// Damage says something about its disk even when it is repaired, for this long.
+/// How long repaired corruption is still reported, because it hints at a failing disk.
 const WORTH_TELLING_MS: i64 = 24 * 3_600_000;
 
-/// A log with damage.
+/// The repair status of one corrupt log.
 #[derive(Default)]
 struct Case {
     advice: Option<String>,
@@ -29,7 +29,7 @@ pub struct Repairs {
     pub scrubbed_bytes: AtomicU64,
     /// Counts the requests for a scrub.
     pub scrubs_requested: watch::Sender<u64>,
-    /// By log directory: the requests that came before its last whole scrub.
+    /// Per log directory, the number of scrub requests that its last complete scrub covered.
     scrubs_answered: Mutex<BTreeMap<usize, u64>>,
 }
 
@@ -42,8 +42,7 @@ impl Repairs {
         }
     }
 
-    /// Notes why a log's repair has failed, and whether its readers should give up. Returns whether the
-    /// advice is new.
+    /// Records why a repair failed and whether data is lost. Returns whether the advice is new.
     pub fn advise(&self, topic_partition: &TopicPartition, advice: &str, is_lost: bool) -> bool {
         let mut cases = self.cases.lock();
         let Some(case) = cases.get_mut(topic_partition) else { return false };
@@ -51,7 +50,7 @@ impl Repairs {
         case.advice.replace(advice.to_owned()).as_deref() != Some(advice)
     }
 
-    /// Returns whether no other replica has been able to give what a log lacks.
+    /// Returns whether no other replica could supply the log's damaged records.
     pub(crate) fn is_lost(&self, topic_partition: &TopicPartition) -> bool {
         self.cases.lock().get(topic_partition).is_some_and(|case| case.is_lost)
     }
@@ -64,7 +63,7 @@ impl Repairs {
         self.scrubs_answered.lock().insert(dir, requests);
     }
 
-    /// It may wait for a disk, but leaves out one that is known to hang.
+    /// Builds the damage report. May block on disk I/O, but skips disks known to be stalled.
     pub fn report(&self, log_dirs: &LogDirs, now_ms: i64) -> DamageReport {
         // Read first, so that the damage includes all that these scrubs have found.
         let (scrubs_requested, answered) = (*self.scrubs_requested.borrow(), self.scrubs_answered.lock().clone());

@@ -1,7 +1,7 @@
-//! Works through many partitions, and goes around one whose disk hangs.
+//! Runs work on many partitions, and bypasses those whose disk hangs.
 //!
-//! A thread cannot leave a file call, and nobody knows beforehand that a call will hang. So work that
-//! the whole broker waits for runs on a helper thread. If that is stuck, another one takes the rest.
+//! A file system call cannot be cancelled, and any call may hang. So work that the whole broker
+//! waits for runs on a helper thread. If that is stuck, a new one takes the remaining items.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -24,7 +24,7 @@ pub(super) trait Work: Send + Sync + 'static {
     /// Called when the caller stops waiting for an item.
     fn leave(&self, _: &Self::Item) {}
 
-    /// Called when an item that was left has ended after all.
+    /// Called when an abandoned item eventually completes.
     fn end_late(&self, item: &Self::Item);
 }
 
@@ -36,12 +36,12 @@ struct Round<W: Work> {
 
 struct State<W: Work> {
     due: VecDeque<W::Item>,
-    /// The item of the helper that counts.
+    /// The item that the active helper thread is processing.
     current: Option<Arc<W::Item>>,
     outputs: Vec<std::thread::Result<W::Output>>,
 }
 
-/// Does the work for the items in their order. Returns the outputs of those that were not left.
+/// Processes the items in order. Returns the outputs of those that were not abandoned.
 pub(super) fn run_all<W: Work>(work: W, items: Vec<W::Item>) -> Vec<W::Output> {
     if items.is_empty() {
         return Vec::new();

@@ -1,11 +1,10 @@
-//! Tells the broker's own log when the controller has fenced or unfenced it. The controller's log has
-//! the cause.
+//! Logs when the controller fences or unfences this broker. The controller logs the cause.
 
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::MetadataImage;
 use tracing::info;
 
-/// Logs what `delta`, which leads to `image`, does to the running process of this broker.
+/// Logs any fencing or unfencing of this broker process in `delta`.
 pub(super) fn report(broker_id: i32, delta: &MetadataDelta, image: &MetadataImage) {
     let (Some(before), Some(after)) = (delta.image().cluster.broker(broker_id), image.cluster.broker(broker_id)) else { return };
     if before.epoch != after.epoch || !delta.changed_brokers().contains(&broker_id) {

@@ -43,13 +43,13 @@ use super::partition::Partition;
 use super::tier::RemoteTier;
 use super::tier_rebuild::{Cause, Leader, Rebuilder};
 
-/// After this time, other tasks have their turn on the thread.
+/// After working this long, a fetcher yields to other tasks.
 const LONG_WORK_MS: u64 = 2;
-/// The number of logs that are cut side by side.
+/// The maximum number of logs that are truncated concurrently.
 const TRUNCATIONS_AT_ONCE: usize = 32;
-/// At most so many connections of a fetcher wait for responses that it has given up.
+/// The maximum number of a fetcher's connections that wait for abandoned requests.
 const MAX_LANES: u32 = 8;
-/// How long a new partition waits for the response to a request that the leader does not hold back.
+/// How long a new partition waits for an in-flight fetch that is not a long poll.
 const PROMPT_RESPONSE_MS: u64 = 500;
 /// The number of replicas outside the ISR that one request adds to a session.
 const JOINING_AT_ONCE: usize = 250;
@@ -67,7 +67,7 @@ pub struct FetcherConfig {
     pub replica_socket_timeout_ms: u64,
 }
 
-/// A leader, the number of one of its fetchers here, and that of the log directory.
+/// (leader id, fetcher index, log directory index).
 type FetcherKey = (i32, u32, u32);
 
 /// All fetchers of a broker. They end when this is dropped.
@@ -77,7 +77,6 @@ pub struct Fetchers {
     state: Mutex<State>,
 }
 
-/// What all fetchers share.
 struct Context {
     host: Arc<Host>,
     connections: Arc<NodeConnections>,
@@ -144,14 +143,13 @@ impl Inbox {
     }
 }
 
-/// The replicas outside the ISR that a fetcher does not copy yet, with their leader epochs. No write
-/// waits for them, but writes would wait for a fetch that brings thousands of them into the ISR.
+/// Out-of-sync replicas queued for fetching, with their leader epochs. They are added gradually,
+/// because a fetch that brings thousands into the ISR would delay producers.
 #[derive(Default)]
 struct Backlog(BTreeMap<PartitionKey, (Arc<Partition>, i32)>);
 
 impl Backlog {
-    /// Returns the changes to make now, in their order. They add at most `limit` replicas that are
-    /// outside the ISR.
+    /// Returns the changes to apply now, in order, with at most `limit` new out-of-sync replicas.
     fn admit(&mut self, changes: BTreeMap<PartitionKey, Change>, broker_id: i32, limit: usize) -> Vec<(PartitionKey, Change)> {
         let mut due = Vec::new();
         for (key, change) in changes {
@@ -180,7 +178,7 @@ impl Backlog {
 }
 
 impl Fetchers {
-    /// Returns no fetchers yet; they will run on the caller's runtime.
+    /// Creates an empty set of fetchers, which will run on the caller's runtime.
     pub fn new(host: Arc<Host>, connections: Arc<NodeConnections>, config: FetcherConfig) -> Fetchers {
         let context = Arc::new(Context { host, connections, config, rebuilder: OnceLock::new() });
         Fetchers { context, runtime: Handle::current(), state: Mutex::default() }
@@ -190,7 +188,7 @@ impl Fetchers {
         let _ = self.context.rebuilder.set(Rebuilder::new(remote, self.context.host.max_lag_ms));
     }
 
-    /// Has each partition fetched from its present leader, if it follows one. Called after every
+    /// Assigns each follower partition to a fetcher for its current leader. Called after every
     /// change of the partitions, with all of them at once.
     pub fn assign<'a>(&self, partitions: impl IntoIterator<Item = &'a Arc<Partition>>) {
         let mut state = self.state.lock();
@@ -242,7 +240,6 @@ impl Fetchers {
         self.context.connection(broker_id, u32::MAX).await
     }
 
-    /// Sends one fetch to a broker.
     #[doc(hidden)]
     pub async fn fetch_once(&self, broker_id: i32, request: &FetchRequest) -> Result<FetchResponse, String> {
         let connection = self.spare_connection(broker_id).await?;
@@ -254,7 +251,6 @@ impl Fetchers {
         spread.wrapping_add(partition.unsigned_abs()) % self.context.config.num_replica_fetchers.max(1)
     }
 
-    /// Ends all fetchers.
     pub async fn stop(&self) {
         let mut tasks = {
             let mut state = self.state.lock();
@@ -265,8 +261,8 @@ impl Fetchers {
     }
 }
 
-/// A broker in controlled shutdown cannot join an ISR, and the leader would read such a partition for
-/// each of its fetches. Source: `ReplicaManager.applyLocalFollowersDelta`.
+/// Returns false for an out-of-sync replica during controlled shutdown: it cannot join the ISR, and
+/// would cost the leader a read per fetch. Source: `ReplicaManager.applyLocalFollowersDelta`.
 fn is_worth_copying(partition: &Partition, broker_id: i32, is_stopping: bool) -> bool {
     !is_stopping || partition.registration().isr.contains(&broker_id)
 }
@@ -280,11 +276,11 @@ struct Fetcher {
     inbox: Arc<Inbox>,
     copies: Copies,
     backlog: Backlog,
-    /// The connection of the last fetch, and the registration of the leader to which it was made.
+    /// The connection of the last fetch, and the leader's registration when it was opened.
     lane: Option<(Connection, Arc<BrokerRegistration>)>,
     /// The number of requests in a row that failed as a whole.
     failures: u32,
-    /// Present while the leader is of no use.
+    /// Set while fetches from the leader keep failing.
     troubles: Option<Troubles>,
 }
 
@@ -324,8 +320,8 @@ impl Fetcher {
         }
     }
 
-    /// Returns when `request` should be given up, because a new partition has waited long enough for
-    /// its response. Apache Kafka and earlier versions of ottla cannot be hurried.
+    /// Resolves when `request` should be abandoned because a newly assigned partition has waited
+    /// too long. Apache Kafka and older ottla leaders cannot be asked to respond early.
     async fn out_of_patience(&self, request: &FetchRequest) {
         self.inbox.more().await;
         if request.max_wait_ms == 0 {
@@ -335,7 +331,7 @@ impl Fetcher {
                 let replica_state = request.replica_state.clone();
                 let hurry =
                     FetchRequest { replica_state, session_id: request.session_id, session_epoch: HURRY_EPOCH, ..Default::default() };
-                // Every leader refuses it, so the response says nothing.
+                // Every leader rejects this request, so its response is ignored.
                 let _ = self.send(&hurry).await;
                 std::future::pending::<()>().await;
             });
@@ -385,7 +381,7 @@ impl Fetcher {
         connection.send_within(request, limit).await.map_err(|error| error.to_string())
     }
 
-    /// As [`Fetcher::send`], but a steady fetch does not look its connection up again.
+    /// As [`Fetcher::send`], but reuses the connection of the previous fetch.
     async fn fetch(
         &self,
         lane: &mut Option<(Connection, Arc<BrokerRegistration>)>,
@@ -404,8 +400,7 @@ impl Fetcher {
         self.send_on(&connection, request).await
     }
 
-    /// Returns a connection to the leader on which no request waits. There can be one after a
-    /// partition was assigned meanwhile.
+    /// Returns an idle connection to the leader. Others may be busy with abandoned requests.
     async fn connection(&self) -> Result<Connection, String> {
         let fetchers = self.context.config.num_replica_fetchers.max(1);
         let mut lane = 0;
@@ -418,7 +413,7 @@ impl Fetcher {
         }
     }
 
-    /// Waits after a request that failed as a whole, for the next one to begin another session.
+    /// Backs off after a request-level failure. The next request starts a new session.
     async fn pause(&mut self, reason: &str) {
         self.failures += 1;
         self.copies.session.begin_again();
@@ -431,7 +426,7 @@ impl Fetcher {
         let _ = tokio::time::timeout(Duration::from_millis(pause_ms), self.inbox.more()).await;
     }
 
-    /// Has the log say why the leader is of no use if that lasts, and when it is over.
+    /// Logs a persistent failure to fetch from the leader, and its recovery (`cause` is `None`).
     fn note(&mut self, cause: Option<&str>) {
         if cause.is_none() && self.troubles.is_none() {
             return;
@@ -480,7 +475,7 @@ impl Fetcher {
         }
     }
 
-    /// Has a partition continue after its records in remote storage, while the others are copied.
+    /// Rebuilds a partition from remote storage in the background, while others keep fetching.
     fn rebuild(&mut self, key: PartitionKey, cause: Cause) {
         let Some((partition, epoch)) = self.copies.followed(key) else { return };
         let (mut sender, leader) = (self.copies.suspend(key, cause), self.leader);
@@ -503,8 +498,8 @@ impl Fetcher {
         }));
     }
 
-    /// Cuts logs that have diverged from the leader's. Each waits for the disk, so they do it side by
-    /// side: a leader can fail while it has a few new records in thousands of partitions.
+    /// Truncates diverged logs concurrently, because each blocks on the disk and a leader failure
+    /// can leave thousands of partitions diverged.
     async fn truncate(&mut self, diverging: &[(PartitionKey, EpochEnd)]) {
         let mut truncations = JoinSet::new();
         for &(key, leader) in diverging {
@@ -519,7 +514,7 @@ impl Fetcher {
         }
     }
 
-    /// Finds out where the leader's logs begin and end whose offsets the followers do not share.
+    /// Fetches the leader's log start and end offsets for out-of-range partitions, and resets them.
     async fn restart(&mut self, keys: Vec<PartitionKey>) {
         let ends = self.list_offsets(&keys, LATEST_TIMESTAMP).await;
         let starts = self.list_offsets(&keys, EARLIEST_TIMESTAMP).await;
@@ -529,7 +524,7 @@ impl Fetcher {
         }
     }
 
-    /// Returns what the leader responds; partitions are missing if it does not respond.
+    /// Sends ListOffsets to the leader. Partitions without a response are omitted.
     async fn list_offsets(&self, keys: &[PartitionKey], timestamp: i64) -> Offsets {
         let mut request = ListOffsetsRequest { replica_id: self.context.host.broker_id, ..Default::default() };
         let mut names = HashMap::new();
@@ -544,7 +539,7 @@ impl Fetcher {
             topic.partitions.push(ListOffsetsPartition { partition_index, current_leader_epoch, timestamp, ..Default::default() });
         }
         let topics = self.send(&request).await.map(|response| response.topics).unwrap_or_else(|reason| {
-            debug!("broker {} does not say where its logs end: {reason}", self.leader);
+            debug!("ListOffsets to broker {} failed: {reason}", self.leader);
             Vec::new()
         });
         let mut offsets = Offsets::new();

@@ -1,15 +1,13 @@
-//! What a follower decides: where to fetch, what to cut from its log, and when to try again. Pure.
-//! Source: `AbstractFetcherThread`.
+//! Pure follower logic: fetch position, truncation and backoff. Source: `AbstractFetcherThread`.
 
 use ottla_wire::protocol::batch::Batches;
 
-/// How far a follower's log goes, as it tells the leader.
+/// The position of a follower's log, as sent in its fetch requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
     /// The end of the log.
     pub fetch_offset: i64,
-    /// The latest epoch in the log, by which the leader finds out whether the logs have diverged. -1
-    /// if the log has none.
+    /// The log's latest epoch, or -1. The leader uses it to detect divergence.
     pub last_fetched_epoch: i32,
     pub log_start_offset: i64,
 }
@@ -21,9 +19,9 @@ pub struct EpochEnd {
     pub end_offset: i64,
 }
 
-/// Returns the offset at which a follower cuts its log after the leader has told it that the logs
-/// diverge. `leader` is the largest epoch that the leader has and that is not above the follower's
-/// latest. `own` is the same epoch in the follower's log, or the largest below it.
+/// Returns the offset to which a follower truncates its log after the leader has told it that the
+/// logs diverge. `leader` is the largest epoch that the leader has and that is not above the
+/// follower's latest. `own` is the same epoch in the follower's log, or the largest below it.
 ///
 /// If the follower does not have the leader's epoch, the logs may have diverged even before, and the
 /// next fetch finds that out. Source: `AbstractFetcherThread.getOffsetTruncationState`.
@@ -36,7 +34,7 @@ pub fn truncation_offset(leader: EpochEnd, own: Option<EpochEnd>, log_end_offset
     offset.min(log_end_offset)
 }
 
-/// What a follower does whose fetch offset is not in the leader's log.
+/// How a follower recovers when its fetch offset is out of the leader's range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Restart {
     /// The leader's log is shorter after an unclean election.
@@ -47,7 +45,7 @@ pub enum Restart {
     Continue,
 }
 
-/// Source: `AbstractFetcherThread.fetchOffsetAndTruncate`.
+/// Chooses the out-of-range recovery. Source: `AbstractFetcherThread.fetchOffsetAndTruncate`.
 pub fn restart(log_end_offset: i64, leader_start_offset: i64, leader_end_offset: i64) -> Restart {
     if leader_end_offset < log_end_offset {
         Restart::TruncateTo(leader_end_offset)
@@ -67,7 +65,7 @@ pub fn up_to_epoch(records: &[u8], leader_epoch: i32) -> &[u8] {
         match batch {
             Ok(batch) if batch.header().partition_leader_epoch > leader_epoch => return &records[..len],
             Ok(batch) => len += batch.bytes().len(),
-            // The log decides about the rest.
+            // The append will validate the remaining bytes.
             Err(_) => break,
         }
     }
@@ -95,7 +93,7 @@ mod tests {
     fn a_log_is_cut_where_the_common_epoch_ends_first() {
         assert_eq!(truncation_offset(end(3, 10), Some(end(3, 15)), 20), 10);
         assert_eq!(truncation_offset(end(3, 15), Some(end(3, 10)), 20), 10);
-        // The follower lacks epoch 3, so all after epoch 2 goes.
+        // The follower lacks epoch 3, so everything after epoch 2 is truncated.
         assert_eq!(truncation_offset(end(3, 15), Some(end(2, 8)), 20), 8);
         assert_eq!(truncation_offset(end(3, 15), None, 20), 15);
         assert_eq!(truncation_offset(end(3, 15), None, 12), 12);

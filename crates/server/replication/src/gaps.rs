@@ -1,4 +1,4 @@
-//! Keeps a replica with a hole out of the ISR. Pure. Kafka has no such check.
+//! Keeps a replica with a hole (a gap of lost records) out of the ISR. Kafka has no such check.
 //!
 //! A gap in the offsets does not prove a hole, because the topic may have been compacted once, and the
 //! metadata has no history. So a follower asks the leader about each gap in its own log: it fetches
@@ -47,7 +47,7 @@ impl Gaps {
         }
     }
 
-    /// Takes the leader's records from `fetch_offset` on, and returns the gap there if it is a hole.
+    /// Returns the gap at `fetch_offset` if the leader's `records` show that it is data loss.
     pub(super) fn hole(&mut self, fetch_offset: i64, records: &[u8]) -> Option<Range<i64>> {
         let gap = self.unconfirmed.front().filter(|gap| gap.start == fetch_offset)?.clone();
         let mut headers = Batches::new(records).map_while(Result::ok).map(|batch| *batch.header()).peekable();
@@ -60,7 +60,7 @@ impl Gaps {
         None
     }
 
-    /// Notes that the follower has all committed records, or with `None` that its log was cut.
+    /// Records that the follower has all committed records, or with `None` that it truncated.
     pub(super) fn set_caught_up(&mut self, config: Option<Arc<LogConfig>>) {
         self.caught_up_under = config;
     }

@@ -24,9 +24,9 @@ use tokio::runtime::Handle;
 
 use super::partition::Partition;
 
-/// The most threads that sync for one log directory.
+/// The maximum number of fsync threads per log directory.
 const THREADS: usize = 32;
-/// The time of a flush that is not planned.
+/// The sentinel time for "no flush scheduled".
 const UNPLANNED: u64 = u64::MAX;
 
 /// The syncs of all partitions of a broker. It has no threads while there is nothing to sync.
@@ -56,7 +56,7 @@ impl GroupCommit {
     }
 }
 
-/// Puts what one log asks for into the queue of its directory.
+/// Queues one log's fsync requests on its log directory's queue.
 struct PartitionSyncer {
     queue: Arc<Queue>,
     partition: Weak<Partition>,
@@ -102,7 +102,7 @@ impl FlushTimer {
         let _ = log.flush();
         self.at_ms.store(UNPLANNED, Ordering::SeqCst);
         if log.log_end_offset() != end_offset {
-            // The appends during the flush have planned no other.
+            // Appends during the flush did not schedule the next one.
             let taken_ms = self.queue.clock.monotonic_ms().saturating_sub(begun_ms);
             self.plan(log.config().flush_ms.max(0).cast_unsigned().saturating_sub(taken_ms));
         }
@@ -161,7 +161,7 @@ impl Queue {
         loop {
             let job = {
                 let mut state = self.state.lock();
-                // It goes to the end, so that busy partitions do not keep others waiting.
+                // Requeue at the back, so that busy partitions do not starve others.
                 state.jobs.extend(again);
                 let Some(job) = state.jobs.pop_front() else {
                     state.threads -= 1;

@@ -1,5 +1,4 @@
-//! What all partitions of a broker share: who the broker is, the metadata that it knows, its limits,
-//! and the partitions whose leader wants another ISR.
+//! Broker state shared by all partitions: identity, metadata, throttles and pending ISR changes.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -37,7 +36,7 @@ pub struct Host {
     broker_epoch: AtomicI64,
     isr_changes: Mutex<BTreeSet<TopicPartition>>,
     isr_changes_wanted: Notify,
-    /// A partition may have no log.
+    /// Set if some partition may be missing its log.
     lacks_log: AtomicBool,
     behind: Mutex<BTreeSet<TopicPartition>>,
     wanted_uploads: Mutex<BTreeSet<TopicPartition>>,
@@ -65,17 +64,17 @@ impl Host {
         }
     }
 
-    /// Returns the partitions for which work was left because their disk was stalled.
+    /// Returns the partitions whose work was deferred because their disk stalled.
     pub(super) fn behind(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
         self.behind.lock()
     }
 
-    /// Has the partition looked at again as soon as its disk answers or has failed.
+    /// Defers a partition's work until its disk responds or has failed.
     pub(super) fn put_off(&self, topic_partition: &TopicPartition) {
         self.behind().insert(topic_partition.clone());
     }
 
-    /// Notes that a tiered partition has a new follower, which would rather skip the active segment.
+    /// Requests an upload of the active segment, so that a new follower need not replicate it.
     pub(super) fn want_upload(&self, topic_partition: &TopicPartition) {
         self.wanted_uploads.lock().insert(topic_partition.clone());
     }
@@ -89,11 +88,10 @@ impl Host {
         Arc::clone(&self.image.read())
     }
 
-    /// Has this broker lead and follow only while the image contains its registration with this id.
-    /// Older metadata can still name it as a leader from before its restart. If it has lost records
-    /// since, it would write others under the same leader epoch, and followers could not tell them
-    /// apart. And what the metadata says of another process with the same broker id is not about the
-    /// logs here.
+    /// Lets this broker lead and follow only while the image has its registration with this id.
+    /// Older metadata may still name it leader from before a restart. If it has lost records since,
+    /// it would write different ones under the same leader epoch, undetected by followers. Metadata
+    /// about another process with the same broker id does not describe these logs either.
     pub fn await_registration(&self, incarnation_id: Uuid) {
         if self.incarnation_id.set(incarnation_id).is_ok() {
             self.is_registered.store(false, Ordering::Release);
@@ -106,8 +104,7 @@ impl Host {
         self.is_registered.load(Ordering::Acquire)
     }
 
-    /// Returns the epoch of this process's last registration, and never that of another process
-    /// (KIP-903).
+    /// Returns the broker epoch of this process's own last registration (KIP-903).
     pub(crate) fn broker_epoch(&self) -> i64 {
         self.broker_epoch.load(Ordering::Acquire)
     }
@@ -126,7 +123,7 @@ impl Host {
         self.is_registered.swap(is_registered, Ordering::AcqRel) != is_registered
     }
 
-    /// Notes that a partition, which can be found among the replicas already, has no log.
+    /// Records that an already registered partition has no log.
     pub(super) fn note_missing_log(&self) {
         self.lacks_log.store(true, Ordering::Release);
     }
@@ -142,12 +139,12 @@ impl Host {
         self.isr_changes_wanted.notify_one();
     }
 
-    /// Returns the partitions that were noted since the last call.
+    /// Drains the partitions that have a pending ISR change.
     pub(crate) fn take_isr_changes(&self) -> BTreeSet<TopicPartition> {
         std::mem::take(&mut *self.isr_changes.lock())
     }
 
-    /// Waits until a partition is noted.
+    /// Waits until a partition requests an ISR change.
     pub(crate) async fn isr_change_wanted(&self) {
         self.isr_changes_wanted.notified().await;
     }

@@ -1,5 +1,5 @@
-//! Asks the controller for the ISRs that the leaders on this broker want: all wanted changes in one
-//! request, and one request at a time. Source: `AlterPartitionManager`.
+//! Sends pending ISR changes to the controller in batches, one AlterPartition request at a time.
+//! Source: `AlterPartitionManager`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -51,8 +51,7 @@ where
 /// The ISRs that one request asks for.
 type Changes = Vec<(Arc<Partition>, IsrChange)>;
 
-/// Takes the controller's response to `changes`. Returns whether some of them must be asked for again,
-/// after a pause.
+/// Applies the controller's response. Returns whether some changes need a retry after backoff.
 fn take_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartitionResponse) -> bool {
     let error = ErrorCode::from_code(response.error_code);
     let results = response.topics.iter().flat_map(|topic| &topic.partitions);
@@ -90,8 +89,8 @@ fn shrink(replicas: &Replicas) {
     });
 }
 
-/// Returns what `work` returns for the partitions whose disks answer. The others are looked at again
-/// later. Their followers lag through no fault of their own, and must stay eligible to take over.
+/// Runs `work` on the partitions whose disks respond, and defers the others. Followers of those lag
+/// only because of the leader's disk, and must stay eligible to take over.
 fn for_each<A: Send + Sync + 'static, T: Send + 'static>(
     host: &Arc<Host>,
     partitions: impl Iterator<Item = (Arc<Partition>, A)>,

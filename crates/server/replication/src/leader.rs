@@ -1,6 +1,5 @@
-//! What the leader of a partition knows of its followers, and what follows from it: the high
-//! watermark, and which replicas join or leave the ISR. Pure: the caller brings the time, the
-//! offsets and the metadata. Sources: `Partition`, `Replica`, `ReplicaState`.
+//! Tracks follower progress, and derives the high watermark and ISR changes from it. No I/O: the
+//! caller passes the time, offsets and metadata. Sources: `Partition`, `Replica`, `ReplicaState`.
 //!
 //! Invariants:
 //! - While a change of the ISR is pending, the high watermark respects the larger of both ISRs, the
@@ -17,7 +16,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::waiters::news::Watch;
 
-/// What the leader sees when it decides.
+/// A snapshot of the inputs to the leader's ISR and high watermark decisions.
 #[derive(Clone, Copy)]
 pub struct Moment<'a> {
     pub registration: &'a PartitionRegistration,
@@ -31,7 +30,7 @@ pub struct Moment<'a> {
     pub max_lag_ms: u64,
 }
 
-/// Who fetches as a follower, and what the follower says of its own log.
+/// A follower's identity and log start offset, from its fetch request.
 #[derive(Debug, Clone, Copy)]
 pub struct FollowerFetch {
     pub replica_id: i32,
@@ -40,12 +39,12 @@ pub struct FollowerFetch {
     pub log_start_offset: i64,
 }
 
-/// What a fetch has shown that the leader did not know.
+/// Which of a follower's offsets changed with a fetch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progressed {
-    /// The follower's log ends elsewhere.
+    /// The follower's log end offset changed.
     pub end: bool,
-    /// The follower's log starts elsewhere.
+    /// The follower's log start offset changed.
     pub start: bool,
 }
 
@@ -68,7 +67,7 @@ struct Progress {
     /// The leader's log end offset at the follower's last fetch.
     leader_end_at_last_fetch: i64,
     last_fetch_ms: Option<u64>,
-    /// When the follower last had all records of that moment; `None` if never.
+    /// When the follower was last caught up with the leader; `None` if never.
     last_caught_up_ms: Option<u64>,
     /// The follower's epoch in its last fetch, or -1 if it sent none. `None` before the first.
     broker_epoch: Option<i64>,
@@ -127,14 +126,13 @@ pub struct Followers {
     /// Where the current leader epoch begins.
     epoch_start_offset: i64,
     pending: Option<IsrChange>,
-    /// The followers whose fetches skip this partition, or did so lately.
+    /// The followers whose fetch sessions skip this partition as idle, or did so recently.
     resting: Vec<(i32, Arc<Watch>)>,
 }
 
 impl Followers {
-    /// Takes over the replicas of a new registration. `is_new` says that the registration is not
-    /// only the metadata's confirmation of a change that the controller has already answered, so
-    /// it decides what becomes of a pending change.
+    /// Applies the replica set of a registration. With `is_new`, it is more than the metadata's
+    /// echo of an acknowledged ISR change, and so supersedes any pending change.
     pub fn register(&mut self, broker_id: i32, registration: &PartitionRegistration, is_new: bool) {
         self.progress.retain(|follower| registration.replicas.contains(&follower.replica_id));
         for &replica_id in registration.replicas.iter().filter(|&&replica_id| replica_id != broker_id) {
@@ -174,7 +172,7 @@ impl Followers {
         self.of(replica_id).is_some()
     }
 
-    /// Returns whether a follower asks once more for records that its last fetch could have got.
+    /// Returns whether a follower refetches records that were available at its previous fetch.
     pub(crate) fn is_stuck(&self, replica_id: i32, fetch_offset: i64) -> bool {
         self.of(replica_id).is_some_and(|it| it.log_end_offset == fetch_offset && it.leader_end_at_last_fetch > fetch_offset)
     }
@@ -236,7 +234,6 @@ impl Followers {
         moment.registration.isr.contains(&replica_id) || self.pending.as_ref().is_some_and(|change| change.contains(replica_id))
     }
 
-    /// Returns the size of the maximal ISR.
     pub fn maximal_isr_len(&self, registration: &PartitionRegistration) -> usize {
         self.pending.as_ref().map_or(0, |change| change.isr.len()).max(registration.isr.len())
     }
@@ -273,7 +270,7 @@ impl Followers {
         best.map(|follower| follower.replica_id)
     }
 
-    /// Returns the change that the controller has to decide on.
+    /// Returns the ISR change that awaits the controller's response.
     pub fn pending(&self) -> Option<&IsrChange> {
         self.pending.as_ref()
     }
@@ -283,8 +280,8 @@ impl Followers {
         self.pending = None;
     }
 
-    /// Has `replica_id` join the ISR if it is in sync. Returns whether a change is pending now that
-    /// was not before. Source: `Partition.maybeExpandIsr`.
+    /// Proposes adding `replica_id` to the ISR if it is in sync, and returns whether it did.
+    /// Source: `Partition.maybeExpandIsr`.
     ///
     /// Differs: Kafka does not ask whether the replica is caught up. While the ISR is below
     /// `min.insync.replicas` and the high watermark stands still, a slow replica then joins and
@@ -306,9 +303,8 @@ impl Followers {
         true
     }
 
-    /// Has the replicas leave the ISR that have not been caught up for `replica.lag.time.max.ms`.
-    /// Returns whether a change is pending now that was not before. Source:
-    /// `Partition.maybeShrinkIsr`.
+    /// Proposes removing replicas that lag by more than `replica.lag.time.max.ms` from the ISR, and
+    /// returns whether it did. Source: `Partition.maybeShrinkIsr`.
     pub fn maybe_shrink(&mut self, broker_id: i32, moment: &Moment<'_>) -> bool {
         if self.pending.is_some() {
             return false;

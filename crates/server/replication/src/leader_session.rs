@@ -1,5 +1,5 @@
-//! The follower's end of an incremental fetch session (KIP-227): what the leader knows of the wanted
-//! partitions, and so what the next request must say. Pure. Source: `FetchSessionHandler`.
+//! The follower side of an incremental fetch session (KIP-227). Tracks what the leader has cached,
+//! and builds the next request. No I/O. Source: `FetchSessionHandler`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,14 +17,14 @@ pub type PartitionKey = (Uuid, i32);
 const NO_SESSION: i32 = 0;
 /// The session epoch of a request that begins a session.
 const INITIAL_EPOCH: i32 = 0;
-/// No session ever has this epoch, so every leader refuses a request with it and leaves the session
-/// as it is. An ottla leader also responds at once to the session's request that waits.
+/// An invalid session epoch, which every leader rejects without changing the session. An ottla
+/// leader also completes the session's waiting fetch at once.
 #[doc(hidden)]
 pub const HURRY_EPOCH: i32 = -2;
-/// A session with at most so many partitions is cheap to begin again.
+/// The maximum partition count of a session that is cheap to recreate.
 const SMALL_SESSION: usize = 100;
 
-/// The replica id of a reader that followers serve too, in any version.
+/// Kafka's debugging replica id, which may fetch from followers in any version.
 #[doc(hidden)]
 pub const DEBUGGING_REPLICA: i32 = -2;
 
@@ -34,10 +34,9 @@ pub struct LeaderSession {
     id: i32,
     /// The epoch of the next request.
     epoch: i32,
-    /// The leader's last response came without a session.
     is_denied: bool,
     wanted: BTreeMap<PartitionKey, Wanted>,
-    /// The partitions of which the leader must hear.
+    /// The partitions whose position has not been sent to the leader yet.
     untold: BTreeSet<PartitionKey>,
     /// The partitions that the leader must forget.
     forgotten: BTreeSet<PartitionKey>,
@@ -92,8 +91,8 @@ impl LeaderSession {
         self.epoch == INITIAL_EPOCH && !self.is_denied && self.wanted.len() > SMALL_SESSION
     }
 
-    /// Returns how long a response that the leader was asked to hurry is worth waiting for, which
-    /// grows with the cost of another session. Returns `None` if there is no large session to keep.
+    /// Returns how long to wait after requesting an early response, which grows with the cost of a
+    /// new session. Returns `None` if there is no large session to keep.
     pub(crate) fn patience_ms(&self) -> Option<u64> {
         (self.epoch != INITIAL_EPOCH && self.wanted.len() > SMALL_SESSION).then_some(20 + self.wanted.len() as u64 / 100)
     }
@@ -153,8 +152,8 @@ impl LeaderSession {
         self.is_denied = session_id == NO_SESSION;
     }
 
-    /// Begins another session with the next request, because it is not known what the leader has
-    /// heard. The request still names the old session, so that the leader ends it.
+    /// Starts a new session with the next request, because the leader's state is unknown. The
+    /// request still names the old session, so that the leader closes it.
     pub fn begin_again(&mut self) {
         self.epoch = INITIAL_EPOCH;
         self.forgotten.clear();
@@ -199,7 +198,7 @@ mod tests {
         session.confirm(77);
         session.forget((TOPIC, 0));
         assert_eq!(request(&session), ((77, 2), vec![], vec![0]));
-        // Back before the leader was told.
+        // The partition is added again before its removal was sent.
         session.want((TOPIC, 0), 1, at(5));
         assert_eq!(request(&session), ((77, 2), vec![(0, 5)], vec![]));
     }

@@ -1,16 +1,12 @@
-//! The partitions that have a replica on this broker, kept up to date with the metadata.
-//! [`replicas::Replicas`] owns them all, [`partition::Partition`] is one of them, and [`waiters`]
-//! holds the requests that wait for a change of a partition. [`append_queue`] keeps long appends
-//! from delaying other requests, and `group_commit` lets many appends share a sync.
+//! Partition replication: the leader and follower replicas on a broker, driven by the metadata.
 //!
-//! The leader's decisions are in [`leader`], the follower's in [`follower`] and [`leader_session`];
-//! they are pure, as is `gaps`, which keeps a replica with a hole out of the ISR.
-//! [`fetcher`] copies partitions from other brokers, by the decisions in `copies`, and
-//! [`isr_changes`] asks the controller for changes of the in-sync replicas. [`host`] holds what all
-//! partitions share, [`replica_log`] says what they need of their logs, and [`throttle`] limits how
-//! fast they are copied. `counters` has what the metrics show of all this, and `damage` how the repair
-//! of damaged logs goes. `detour` keeps work on many partitions from waiting for a disk that hangs.
-//! `tier` says what they need of tiered storage, and `tier_rebuild` lets a follower skip what is there.
+//! - [`replicas::Replicas`] owns every [`partition::Partition`], and [`host`] their shared state.
+//! - [`leader`], [`follower`], [`leader_session`] and `gaps` hold the protocol logic, without I/O.
+//! - [`fetcher`] replicates from leaders within the [`throttle`]; [`isr_changes`] updates ISRs.
+//! - [`waiters`] parks delayed requests, and [`replica_log`] is the interface to the log.
+//! - [`append_queue`] schedules expensive appends, and `group_commit` batches fsyncs.
+//! - `counters` and `damage` hold metrics and repair status; `stall_bypass` skips hung disks.
+//! - `tier` and `tier_rebuild` let replicas use tiered storage.
 //!
 //! Invariant: nothing here responds to a client or to another broker; the handlers do.
 //! Invariant: no lock is held over an `await`.

@@ -62,8 +62,7 @@ use tiering::Standing;
 /// Why a partition refused an append.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PartitionAppendError {
-    /// This broker does not lead the partition, has no log for it, or has too few in-sync replicas;
-    /// the code says which.
+    /// This broker is not the leader, has no log, or has too few in-sync replicas.
     #[error("{}", .0.message())]
     Refused(ErrorCode),
     /// The log refused the append.
@@ -81,7 +80,6 @@ impl PartitionAppendError {
     }
 }
 
-/// Returns the error code for a log's refusal.
 fn append_error_code(error: &AppendError) -> ErrorCode {
     match error {
         AppendError::Storage(_) => ErrorCode::KafkaStorageError,
@@ -111,7 +109,7 @@ pub struct Partition<L = Log> {
     sync_state: SyncState,
     /// Set after each change that can leave a follower or the high watermark behind the log's end.
     may_lag: AtomicBool,
-    /// Clients may not append, because uploads need the disk's last space.
+    /// Set while client appends are blocked to reserve the last disk space for uploads.
     pub(super) spares_disk: AtomicBool,
     /// 0 for no limit.
     max_decompressed_message_bytes: AtomicU32,
@@ -126,11 +124,9 @@ struct State<L> {
     /// None while its log directory is offline.
     log: Option<Arc<L>>,
     registration: Arc<PartitionRegistration>,
-    /// The partition was deleted or moved to another broker, so requests that still hold it must
-    /// fail.
+    /// Set once the partition is deleted or reassigned, to fail requests that still hold it.
     gone: bool,
-    /// The leader epoch since which this broker leads without a break. `None` while it does not
-    /// lead, or has no log.
+    /// The first epoch of this broker's unbroken leadership; `None` if not leading or offline.
     leading_since: Option<i32>,
     /// When this broker last stopped leading.
     deposed_ms: Option<u64>,
@@ -140,8 +136,7 @@ struct State<L> {
 }
 
 impl<L: ReplicaLog> Partition<L> {
-    /// Returns a partition as the metadata describes it. `log` is None if its log directory is
-    /// offline.
+    /// Creates a partition from its metadata. `log` is `None` if its directory is offline.
     pub fn new(
         host: &Arc<Host>,
         topic_partition: TopicPartition,
@@ -249,7 +244,7 @@ impl<L: ReplicaLog> Partition<L> {
         }
         let appended = append(log, state.registration.leader_epoch);
         if appended.is_ok() && !log.is_online() {
-            // The disk may have been given up during the write, and another broker may lead by now.
+            // The disk may have been marked failed during the write, and leadership may have moved.
             return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
         }
         let advanced = appended.is_ok() && isr.as_slice() == [self.host.broker_id] && state.advance_high_watermark(&self.host);
@@ -269,8 +264,7 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(appended)
     }
 
-    /// Returns the effective `min.insync.replicas` of this partition, or `None` if this broker does
-    /// not lead it.
+    /// Returns the effective `min.insync.replicas`, or `None` if this broker is not the leader.
     pub fn min_insync_replicas(&self) -> Option<i64> {
         let state = self.state();
         let log = state.leader_log(self.host.broker_id).ok()?;
@@ -331,26 +325,24 @@ impl<L: ReplicaLog> Partition<L> {
         self.waiters.register(waiter)
     }
 
-    /// Returns those who wait for this partition: for records at the log's end if `is_follower`, and
-    /// else for the high watermark.
+    /// Returns the waiters on the log end if `is_follower`, else on the high watermark.
     pub fn waiters(&self, is_follower: bool) -> &Arc<WaiterSet> {
         if is_follower { &self.follower_waiters } else { &self.waiters }
     }
 
-    /// Has the next periodic check of the ISRs look at this partition.
+    /// Marks this partition for the next periodic ISR check.
     fn note_lag(&self) {
         self.may_lag.store(true, Ordering::Release);
     }
 
-    /// Announces a change of any kind.
+    /// Wakes all waiting client and follower requests.
     pub(super) fn wake_all(&self) {
         self.note_lag();
         self.waiters.wake_all();
         self.follower_waiters.wake_all();
     }
 
-    /// Applies a registration from the metadata, unless the controller's response to a change of
-    /// the ISR has already brought a newer one.
+    /// Applies a registration from the metadata, unless AlterPartition returned a newer one.
     pub fn update(&self, registration: &Arc<PartitionRegistration>) {
         let failed = {
             let mut state = self.state_mut();
@@ -410,7 +402,7 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(true)
     }
 
-    /// Ends this partition: later requests fail, and all waiters are woken.
+    /// Marks the partition as removed: later requests fail, and all waiters are woken.
     pub fn set_gone(&self) {
         self.state_mut().gone = true;
         self.wake_all();
@@ -518,7 +510,7 @@ impl<L: ReplicaLog> State<L> {
         let log_end_offset = log.log_end_offset();
         let begins_epoch = log.latest_epoch().is_none_or(|epoch| epoch < registration.leader_epoch);
         if begins_epoch {
-            // Followers may have records of later epochs than this log, and must learn where to cut.
+            // Lets followers with records of later epochs find where to truncate.
             log.assign_epoch_start_offset(registration.leader_epoch, log_end_offset)?;
         }
         self.leading_since.get_or_insert(registration.leader_epoch);
@@ -536,8 +528,7 @@ impl<L: ReplicaLog> State<L> {
         Ok(())
     }
 
-    /// Moves the high watermark to where all in-sync replicas have the records. Returns whether it
-    /// moved.
+    /// Advances the high watermark to the offset that the whole ISR has. Returns whether it moved.
     fn advance_high_watermark(&self, host: &Host) -> bool {
         let Some(log) = &self.log else { return false };
         let Some(followers) = self.followers() else {
@@ -569,7 +560,7 @@ impl<L: ReplicaLog> State<L> {
         }
     }
 
-    /// Goes on without a log, whose directory is offline.
+    /// Drops the log because its directory is offline.
     fn lose_log(&mut self, host: &Host) -> Option<Arc<L>> {
         host.note_missing_log();
         self.leading_since = None;
@@ -595,8 +586,8 @@ impl<L: ReplicaLog> State<L> {
     /// Returns `min.insync.replicas`, but at most the number of replicas. Source:
     /// `Partition.effectiveMinIsr`.
     fn effective_min_insync_replicas(&self, log: &L) -> i64 {
-        // A replica that a move adds must count. The move may have ended before the metadata here
-        // says so, and the controller then takes that replica for an eligible leader (KIP-966).
+        // Count replicas that a reassignment adds. It may complete before the local metadata shows
+        // it, and the controller then treats such a replica as an eligible leader (KIP-966).
         i64::from(log.config().min_insync_replicas).min(self.registration.replicas.len() as i64)
     }
 

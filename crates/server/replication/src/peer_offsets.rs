@@ -1,5 +1,5 @@
-//! Asks another replica for its offsets. Except for those of `end_of_epoch`, the errors are phrases
-//! that lack their subject.
+//! Queries another replica's offsets. Errors, except those of `end_of_epoch`, are sentence
+//! fragments to which the caller prepends the broker.
 
 use ottla_client::conn::Connection;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -11,7 +11,7 @@ use ottla_wire::protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochReq
 pub struct PeerOffsets {
     pub local_log_start_offset: i64,
     pub log_end_offset: i64,
-    /// Its log starts before its disk does.
+    /// Whether its oldest records are only in remote storage.
     pub relies_on_store: bool,
 }
 
@@ -30,12 +30,12 @@ pub(super) async fn list_offset(
     answer(response.topics.first().and_then(|it| it.partitions.first()).map(|it| (it.error_code, it.leader_epoch, it.offset)))
 }
 
-/// Takes the error code, the epoch and the offset of a response.
+/// Converts a response's (error code, epoch, offset) into a result.
 pub(super) fn answer(found: Option<(i16, i32, i64)>) -> Result<(i32, i64), String> {
     let (code, epoch, offset) = found.ok_or("leaves the partition out of its response")?;
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok((epoch, offset)),
-        ErrorCode::TopicAuthorizationFailed => Err("does not say its offsets; give the brokers Describe on the topic".to_owned()),
+        ErrorCode::TopicAuthorizationFailed => Err("did not return its offsets; give the brokers Describe on the topic".to_owned()),
         error => Err(format!("responds with {}", error.name())),
     }
 }

@@ -30,7 +30,7 @@ pub trait ReplicaLog {
         self.maybe_increment_high_watermark(offset)
     }
     fn maybe_increment_log_start_offset(&self, offset: i64) -> Result<bool, StorageError>;
-    /// Sets aside what it cuts if some of that was committed.
+    /// Truncates the log, and quarantines the removed records if any were committed.
     fn truncate_to(&self, offset: i64) -> Result<bool, StorageError>;
     fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError>;
     #[doc(hidden)]

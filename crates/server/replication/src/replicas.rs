@@ -79,7 +79,7 @@ pub struct Replicas {
     /// The partitions that get no log, because theirs may lie in an offline directory although the
     /// metadata does not say so.
     lost: Mutex<BTreeSet<PartitionKey>>,
-    /// They copy the partitions that other brokers lead.
+    /// The fetchers that replicate partitions from other leaders.
     fetchers: OnceLock<Fetchers>,
     group_commit: GroupCommit,
     arrears: Mutex<Arrears>,
@@ -95,8 +95,7 @@ struct HostedTopic {
 }
 
 impl Replicas {
-    /// Returns replicas on loaded log directories. There are no partitions until the first image is
-    /// published.
+    /// Creates the replica manager. It has no partitions until the first image is published.
     pub fn new(broker_id: i32, log_dirs: Arc<LogDirs>, log_configs: LogConfigs) -> Replicas {
         Replicas::on(Arc::new(Host::new(broker_id, SystemClock::shared(), MAX_LAG_MS)), log_dirs, log_configs)
     }
@@ -128,7 +127,7 @@ impl Replicas {
         Replicas { record_limits, ..self }
     }
 
-    /// Copies the partitions that other brokers lead. Called before the first image is published.
+    /// Installs the replica fetchers. Call before the first image is published.
     pub fn fetch_with(&self, fetchers: Fetchers) {
         let _ = self.fetchers.set(fetchers);
     }
@@ -138,7 +137,7 @@ impl Replicas {
         self.fetchers.get()
     }
 
-    /// Stops copying partitions from other brokers, and returns once no log changes by it.
+    /// Stops the replica fetchers, and waits until they can no longer change a log.
     pub async fn stop_fetching(&self) {
         if let Some(fetchers) = self.fetchers.get() {
             fetchers.stop().await;
@@ -154,7 +153,7 @@ impl Replicas {
         stalled.iter().for_each(|partition| self.host.put_off(partition.topic_partition()));
     }
 
-    /// Has the appends of a partition share their syncs. Called when it has got another log.
+    /// Registers a partition for group commit. Called whenever it gets a new log.
     #[doc(hidden)]
     pub fn share_syncs(&self, partition: &Arc<Partition>) {
         self.group_commit.serve(partition);
@@ -211,8 +210,7 @@ impl Replicas {
         if self.lost.lock().contains(&key_of(partition)) || self.tiers.is_refused(key_of(partition)) {
             return Some(directory::LOST);
         }
-        // A log that is online and not in use is a copy of one in an offline directory, and may be
-        // older.
+        // An unused online log is a possibly stale copy of one in an offline directory.
         let is_unused = !partition.is_stalled() && partition.log().is_err() && self.log_dirs.log(partition.topic_partition()).is_some();
         self.log_dirs.announced_directory_of(partition.topic_partition()).filter(|_| !is_unused)
     }
@@ -230,7 +228,7 @@ impl Replicas {
             if partition.leave_failed_disk(known) {
                 debug!("{name} is offline with its log directory");
                 self.assign_fetchers([&partition]);
-                // An image that was applied meanwhile may have gone to the state that was replaced.
+                // A concurrently applied image may have updated the abandoned state, so reapply it.
                 self.host.put_off(name);
                 partitions += 1;
             }
@@ -281,8 +279,7 @@ impl Replicas {
         true
     }
 
-    /// Wakes the readers of the partitions whose log start retention has moved, because fetch
-    /// sessions would not look. Called about once a second.
+    /// Wakes idle fetch sessions after retention moved a log start. Called about once a second.
     #[doc(hidden)]
     pub fn wake_after_retention(&self) {
         for shortened in self.log_dirs.take_shortened() {
@@ -358,8 +355,7 @@ impl Replicas {
         self.change_all(image, names.map(|name| (change, name.clone())).collect());
     }
 
-    /// Has all partitions stop leading and following, because this process is no longer the
-    /// registered one, or begin again.
+    /// Reapplies every partition's role after this process gained or lost the broker registration.
     fn take_roles_again(&self, image: &Arc<MetadataImage>) {
         if !self.host.is_registered() {
             let id = self.host.broker_id;
@@ -385,7 +381,7 @@ impl Replicas {
             topics.get(&topic.name).filter(|hosted| hosted.id == topic.id).and_then(|hosted| hosted.partitions.get(&index).cloned())
         };
         if let Some(partition) = existing {
-            // A replica that learns of its election and of this change at once has not led at the change.
+            // If the election arrives with this config change, apply it as a non-leader.
             if partition.log().is_ok_and(|log| log.is_tiered()) && self.tier_config(image, &topic.name).is_none() {
                 self.configure_tier(&partition, image);
             }
@@ -408,8 +404,7 @@ impl Replicas {
             place.insert(Arc::clone(&partition));
             replaced
         };
-        // The topic was deleted and created again. Requests that wait for the old partitions must learn
-        // that they are gone.
+        // The topic was recreated. Fail the requests that wait on the old partitions.
         for old in replaced.iter().flat_map(|hosted| hosted.partitions.values()) {
             old.set_gone();
             self.assign_fetchers([old]);
@@ -434,17 +429,17 @@ impl Replicas {
         }
         let assigned = assigned_directory(registration, self.host.broker_id);
         if self.log_dirs.may_be_offline(assigned) {
-            // The start has one warning for all of them.
+            // At startup, one warning covers all offline partitions.
             if self.loaded.load(Ordering::SeqCst) {
                 warn!("{topic_partition} is offline with its log directory");
             }
             return None;
         }
-        // The controller learns of a new or moved log a moment later, so before the start the log may
-        // have got into a directory that is offline now. An empty one would then lead in its place.
+        // The controller learns of new or moved logs with a delay, so the log may be in a directory
+        // that is now offline. An empty replacement could then become leader.
         let is_missing = || self.log_dirs.has_offline_directory() && self.log_dirs.directory_of(topic_partition).is_none();
         if !self.loaded.load(Ordering::SeqCst) && may_lead(registration, self.host.broker_id) && is_missing() {
-            warn!("{topic_partition} is offline, because its log may be in an offline directory; mend that, or remove it from log.dirs");
+            warn!("{topic_partition} is offline, because its log may be in an offline directory; repair that, or remove it from log.dirs");
             self.lost.lock().insert((topic.id, topic_partition.partition));
             return None;
         }
@@ -452,7 +447,7 @@ impl Replicas {
         let is_kept = self.log_dirs.log(topic_partition).is_some_and(|log| log.topic_id().is_none_or(|id| id == topic.id));
         let created = match self.log_dirs.create(topic_partition, topic.id, assigned, Arc::clone(&config)) {
             Err(LogDirsError::InconsistentTopicId { found, wanted, .. }) => {
-                warn!("the log of {topic_partition} belongs to an older topic of that name ({found}, not {wanted}); setting it aside");
+                warn!("the log of {topic_partition} belongs to an older topic of that name ({found}, not {wanted}); quarantining it");
                 self.log_dirs.mark_stray(topic_partition).and_then(|()| self.log_dirs.create(topic_partition, topic.id, assigned, config))
             }
             result => result,

@@ -1,6 +1,6 @@
-//! Plays random histories of one partition with three replicas: messages are late or lost, brokers
-//! die, lose power and come back, and leaders move. The decisions are those of [`super::leader`] and
-//! [`super::follower`]; the logs, the network and the controller are models.
+//! A randomized simulation of one partition with three replicas: messages are late or lost, brokers
+//! die, lose power and come back, and leaders move. The decisions are those of [`super::leader`]
+//! and [`super::follower`]; the logs, the network and the controller are models.
 //!
 //! Each invariant is a function that is called after every event.
 
@@ -132,7 +132,7 @@ struct Sim {
     next_epoch: i64,
     next_value: u64,
     brokers: Vec<Broker>,
-    /// Each with the time of its delivery.
+    /// The messages in flight, each with its delivery time.
     messages: Vec<(u64, Message)>,
     /// What the controller has committed, oldest first.
     metadata: Vec<Metadata>,
@@ -140,7 +140,7 @@ struct Sim {
     /// All records that were ever below a leader's high watermark.
     committed: Vec<Record>,
     is_healed: bool,
-    /// How many records are still appended after that.
+    /// The number of records still to append after all faults are healed.
     last_appends: u32,
     sabotage: Sabotage,
 }
@@ -201,15 +201,13 @@ impl Sim {
         self.messages.push((self.now_ms + delay_ms, message));
     }
 
-    // The controller.
 
     fn registered(&self) -> Arc<PartitionRegistration> {
         let newest = self.metadata.last().and_then(|metadata| metadata.partition.as_ref());
         Arc::clone(newest.expect("the partition is never deleted"))
     }
 
-    /// Commits a change, and elects a leader if there is none. `unclean` is a broker that may lack
-    /// records.
+    /// Commits a change, and elects a leader if needed. Broker `unclean` may lack records.
     fn commit(&mut self, unclean: Option<i32>, change: impl FnOnce(&mut ClusterImage, &mut PartitionRegistration)) {
         let mut cluster = self.metadata.last().expect("never empty").cluster.clone();
         let before = self.registered();
@@ -287,7 +285,7 @@ impl Sim {
 
     // The brokers.
 
-    /// Has a broker see the metadata up to here.
+    /// Applies the metadata up to index `next` on a broker.
     fn publish(&mut self, id: i32, next: usize) {
         let now_ms = self.now_ms;
         let metadata = self.metadata[next].clone();
@@ -390,7 +388,6 @@ impl Sim {
         }
     }
 
-    // The histories.
 
     fn step(&mut self) {
         self.now_ms += self.random.below(4);
@@ -427,7 +424,7 @@ impl Sim {
             return self.start(id);
         }
         if self.random.one_in(3) {
-            // Alive, but silent for too long.
+            // The broker is alive, but its session timed out.
             return self.fence(id, None);
         }
         self.broker(id).epoch = None;

@@ -12,7 +12,7 @@ use ottla_wire::protocol::batch::{BatchHeader, Batches};
 
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// A place in a stray: the index of a segment, and a position in it.
+/// A position in a stray log: (segment index, byte position).
 pub(super) type Place = (usize, u64);
 
 /// Returns the paths of a stray's segments, in their order. It blocks.
@@ -20,8 +20,8 @@ pub(super) fn segments(stray: &Path) -> Result<Vec<PathBuf>, InspectError> {
     Ok(fs::list(stray)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "log")).collect())
 }
 
-/// Returns the headers of the batches with records in the piece at `place`, and the place after them, or
-/// `None` at the stray's end. It blocks.
+/// Reads one chunk. Returns the headers of its non-empty batches and the next position, or `None`
+/// at the end of the log. Blocks.
 pub(super) fn read_piece(segments: &[PathBuf], (index, from): Place) -> Result<Option<(Vec<BatchHeader>, Place)>, InspectError> {
     let Some(segment) = segments.get(index) else { return Ok(None) };
     let file = LogFile::open(segment)?;
@@ -38,9 +38,8 @@ pub(super) fn read_piece(segments: &[PathBuf], (index, from): Place) -> Result<O
     Ok(Some((headers, (index, batches.position()))))
 }
 
-/// Takes the leader's records from the first of `own` on. Returns how many of `own` they contain,
-/// or the offset of the first batch that they lack or have damaged. A leader does not verify what
-/// it has just written.
+/// Returns how many batches of `own` match the leader's `records`, or the offset of the first one
+/// that is missing or corrupt there. A leader does not verify what it has just written.
 pub(super) fn count_same(own: &[BatchHeader], records: &[u8]) -> Result<usize, i64> {
     let identity = |header: &BatchHeader| (header.base_offset, header.partition_leader_epoch, header.crc);
     let mut same = 0;
@@ -55,8 +54,8 @@ pub(super) fn count_same(own: &[BatchHeader], records: &[u8]) -> Result<usize, i
     Ok(same)
 }
 
-/// Looks from `place` on at the batches that have left the log by `start`, but not by `own_start`. Returns
-/// where to look again for a later start, or `None` if one of them has not expired. It blocks.
+/// Skips the batches that lie below the leader's `start` but not below `own_start`. Returns the
+/// position to resume from, or `None` if one of them has not expired. Blocks.
 pub(super) fn skip_expired(
     segments: &[PathBuf],
     mut place: Place,
@@ -76,7 +75,7 @@ pub(super) fn skip_expired(
     Ok(Some(place))
 }
 
-/// Returns whether the topic's retention time explains that the leader's log begins after a batch.
+/// Returns whether a batch is older than the topic's retention time.
 pub(super) fn has_expired(header: &BatchHeader, config: &LogConfig, now_ms: i64) -> bool {
     config.cleanup_policy.delete
         && config.retention_ms >= 0

@@ -1,5 +1,4 @@
-//! Limits how fast replicas that are not in sync are copied, so that a reassignment leaves room for
-//! clients (KIP-73). Source: `ReplicationQuotaManager`.
+//! The replication quota for out-of-sync replicas (KIP-73). Source: `ReplicationQuotaManager`.
 //!
 //! Invariant: neither side throttles a follower for which the high watermark waits. Differs:
 //! Kafka's leader throttles a follower that is about to join the ISR, and its follower throttles
@@ -15,12 +14,11 @@ use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 
-/// Usage is remembered for this many seconds, as with Kafka's default of
-/// `replication.quota.window.num`.
+/// The rate window in seconds, as with Kafka's default `replication.quota.window.num`.
 const MEMORY_S: u64 = 11;
 const NO_LIMIT: u64 = i64::MAX as u64;
 
-/// The side of a copy, which has its own limit.
+/// The side of replication that a throttle applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
     Leader,
@@ -43,7 +41,7 @@ impl Side {
     }
 }
 
-/// The limit of one side, and what it has used.
+/// The replication rate limit of one side, and its recent usage.
 #[derive(Debug)]
 pub struct Throttle {
     side: Side,
@@ -65,7 +63,7 @@ impl Throttle {
         self.bytes_per_second.store(limit, Ordering::Relaxed);
     }
 
-    /// Returns whether there is a limit that the broker's replica of this partition obeys.
+    /// Returns whether the broker's replica of this partition is throttled.
     pub fn applies_to(&self, image: &MetadataImage, broker_id: i32, partition: &TopicPartition) -> bool {
         if self.bytes_per_second.load(Ordering::Relaxed) == NO_LIMIT {
             return false;

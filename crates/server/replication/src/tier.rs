@@ -14,15 +14,15 @@ pub type Confirmation<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Se
 
 /// The remote segments of this broker's partitions.
 pub trait RemoteTier: Send + Sync {
-    /// Downloads the state after the finished segment that holds `offset` in `epoch`, whatever this
-    /// replica's history is. Waits until the list of segments is loaded.
+    /// Downloads the log state at the end of the uploaded segment with `offset` in `epoch`,
+    /// regardless of this replica's epochs. Waits until the remote segment list is loaded.
     fn segment_end<'a>(&'a self, partition: &'a Partition, epoch: i32, offset: i64) -> SegmentEnd<'a>;
 
     /// Checks that this cluster's store has the records from `offset` up to `end`, in that history.
     fn confirm<'a>(&'a self, partition: &'a Partition, offset: i64, end: &'a RemoteEnd) -> Confirmation<'a>;
 
-    /// Notes that a tiered log has rolled, was cut, rebuilt or moved, has a new start, or has segments
-    /// that wait for their confirmation. It must not block.
+    /// Notes that a tiered log has rolled, was truncated, rebuilt or moved, has a new start, or has
+    /// segments that wait for their confirmation. It must not block.
     fn wake(&self, topic_partition: &TopicPartition);
 }
 
@@ -36,7 +36,7 @@ pub fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
         && !ottla_tiered_storage::records::is_own_topic(topic)
 }
 
-/// Switching tiering off needs this config, so it still shows after a restart.
+/// Returns whether the topic has the config that disabling tiering requires, which persists.
 pub fn may_be_switched_off(image: &MetadataImage, topic: &str) -> bool {
     image.configs.value(&ConfigResource::topic(topic), "remote.log.delete.on.disable").is_some()
 }

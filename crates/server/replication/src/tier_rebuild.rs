@@ -1,5 +1,5 @@
-//! Has a follower continue after the records that its leader has uploaded, without copying them
-//! (KIP-405, KIP-1023). Source: `TierStateMachine`.
+//! Rebuilds a follower's log to start after its leader's uploaded segments (KIP-405, KIP-1023).
+//! Source: `TierStateMachine`.
 //!
 //! Differs: Kafka's fetcher waits for the store, and all its other partitions with it. Here a rebuild
 //! has its own task. And Kafka takes the segment unchecked, although after an unclean election it can
@@ -18,13 +18,12 @@ use super::peer_offsets::{end_of_epoch, list_offset};
 use super::tier::RemoteTier;
 
 const REBUILDS_AT_ONCE: usize = 32;
-/// A follower that could copy from its leader waits for the store for this part of
-/// `replica.lag.time.max.ms`, so that it stays in the ISR.
+/// Divides `replica.lag.time.max.ms` into the timeout of an optional skip, to stay in the ISR.
 const SKIP_PARTS: u64 = 6;
 const LIST_PAUSE: Duration = Duration::from_millis(50);
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a follower turns to the store.
+/// Why a follower rebuilds its log from remote storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// The leader's disk no longer has the fetch offset.
@@ -36,7 +35,7 @@ pub(crate) enum Cause {
 /// Whether the log was rebuilt, or why that has failed.
 pub(crate) type Outcome = Result<bool, String>;
 
-/// What the rebuilds of a broker share.
+/// Runs a broker's follower rebuilds with limited concurrency.
 pub(super) struct Rebuilder {
     remote: Arc<dyn RemoteTier>,
     turns: Semaphore,
@@ -66,7 +65,7 @@ impl Rebuilder {
             if offset < worthwhile {
                 return Ok(None);
             }
-            // The leader's list is a moment ahead of this broker's.
+            // Retry, because this broker's remote segment list may lag the leader's.
             loop {
                 if let Some(end) = self.end_at(leader, epoch, offset).await? {
                     return Ok(Some(end));
@@ -108,8 +107,7 @@ impl Rebuilder {
         self.remote.confirm(&leader.partition, own.map_or(local_start, |own| own.min(local_start)).max(start), end).await
     }
 
-    /// Returns the end of the segment with this record, if one is listed. All of it must be in the
-    /// leader's history.
+    /// Returns the end of the remote segment with this record, if listed. It must match the leader.
     async fn end_at(&self, leader: &Leader, epoch: i32, offset: i64) -> Result<Option<RemoteEnd>, String> {
         let Some(end) = self.remote.segment_end(&leader.partition, epoch, offset).await? else { return Ok(None) };
         let last_epoch = end.epochs()?.last().map_or(-1, |&(epoch, _)| epoch);
@@ -121,7 +119,7 @@ impl Rebuilder {
     }
 }
 
-/// The leader of a partition in one epoch, as the follower `replica_id` asks it.
+/// A follower's client for querying a partition's leader in one epoch.
 pub(super) struct Leader {
     pub(super) connection: Connection,
     pub(super) partition: Arc<Partition>,

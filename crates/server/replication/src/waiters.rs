@@ -7,7 +7,7 @@
 //! waiters registered there. Each of them checks its own condition again, so a wake-up promises
 //! nothing. Kafka does the same with purgatories keyed by partition (`DelayedOperation`).
 //!
-//! A fetch session leaves a watch in the set instead, which outlasts its requests; see `news`.
+//! A fetch session registers a [`Watch`] instead, which outlasts its requests.
 //!
 //! Invariant: a wake-up between registration and sleep is not lost ([`Notify::notify_one`] stores a
 //! permit).
@@ -37,13 +37,13 @@ enum Turn {
     #[default]
     Awake,
     Asleep,
-    /// It is being woken, and then wakes these.
+    /// This waiter is being woken, and then wakes the listed ones.
     First(Vec<Arc<Waiter>>),
     /// Another waiter will wake it.
     Later,
 }
 
-/// Ends a sleep, also one that is given up.
+/// A guard that resets the waiter's state when its sleep ends or is cancelled.
 struct Sleep<'a>(&'a Waiter);
 
 impl Drop for Sleep<'_> {
@@ -76,10 +76,10 @@ impl Waiter {
         self.turn.lock()
     }
 
-    /// Wakes the waiter if `first` is `None` and takes its place, or else has `first` wake it.
+    /// Wakes this waiter and stores it in `first` if that is empty. Otherwise `first` will wake it.
     fn wake_after(self: &Arc<Self>, first: &mut Option<Arc<Waiter>>) {
         match &mut *self.turn() {
-            // It has yet to look at its partitions.
+            // A wake-up is already pending.
             Turn::First(_) | Turn::Later => return,
             Turn::Awake => return self.wake(),
             turn if first.is_some() => *turn = Turn::Later,
@@ -107,7 +107,7 @@ pub struct WaiterSet {
 struct Waiters {
     registered: BTreeMap<u64, Arc<Waiter>>,
     next_id: u64,
-    /// The next wake-up fires and removes them. Some may have ended.
+    /// One-shot watches, which the next wake-up fires and removes. Some may be cancelled.
     watches: Vec<Arc<Watch>>,
 }
 
@@ -121,8 +121,7 @@ impl WaiterSet {
         Registration { set: Arc::clone(self), id }
     }
 
-    /// Fires `watch` at the first wake-up after the moment when [`WaiterSet::wake_ups`] returned
-    /// `seen`, which may be now.
+    /// Fires `watch` once [`WaiterSet::wake_ups`] differs from `seen`, possibly at once.
     #[doc(hidden)]
     pub fn watch(&self, watch: Arc<Watch>, seen: u64) {
         let mut waiters = self.lock();
@@ -130,13 +129,13 @@ impl WaiterSet {
             return watch.fire().iter().for_each(|waiter| waiter.wake());
         }
         if waiters.registered.is_empty() {
-            // An emptied map keeps its last node.
+            // An emptied `BTreeMap` keeps a node allocated, so replace it.
             waiters.registered = BTreeMap::new();
         }
         let watches = &mut waiters.watches;
         if watches.len() == watches.capacity() {
             watches.retain(|watch| watch.is_open());
-            // Room for as many again makes these searches rare.
+            // Double the capacity, so that scans for ended watches are rare.
             watches.reserve_exact(watches.len().max(1));
         }
         watches.push(watch);
@@ -153,7 +152,7 @@ impl WaiterSet {
         self.wake_each(|waiter| waiter.wake());
     }
 
-    /// Wakes one waiter, which wakes the others when it runs. This is for the few followers of a partition.
+    /// Wakes one waiter, which wakes the others when it runs. For a partition's few followers.
     ///
     /// Tokio runs one woken task next on the same thread, but wakes another thread for a second. That costs
     /// more than a response, and would send it before the rest of a produce request is appended.

@@ -34,12 +34,12 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
             }
             Err(problem) => {
                 if failures > QUIET_FAILURES {
-                    tiering.warnings.tell("the objects of deleted topics stay", &problem);
+                    tiering.warnings.tell("the objects of deleted topics cannot be removed", &problem);
                 }
                 failures = failures.saturating_add(1);
             }
         }
-        // A round walks all lists, so news of many topics share one.
+        // A round scans all segment lists, so wait to batch the changes of many topics.
         sleep(tiering.pause_after(failures)).await;
     }
 }
@@ -79,7 +79,7 @@ async fn round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i
     outcome.map(|()| times.into_iter().min())
 }
 
-/// Notes the topics that have gone, forgets those that were restored, and returns the notes.
+/// Records deleted topics in `__remote_log_owner`, removes restored ones, and returns the entries.
 async fn update_notes(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Key>)>) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
     let mut noted = tiering.deleted_topics().await?;
     // A deletion that was just seen replaces its note, which may be from before a restore.

@@ -1,9 +1,9 @@
-//! Tiered storage (KIP-405): uploads closed segments to a store, lets them leave the disk, and deletes
-//! them there when they expire. Source: `RemoteLogManager`. `docs/internals/steps/tiering.md` has the
-//! order of the steps.
+//! Tiered storage (KIP-405): uploads closed segments to an object store, releases them for local
+//! deletion, and applies remote retention. Source: `RemoteLogManager`.
+//! `docs/internals/steps/tiering.md` has the order of the steps.
 //!
 //! Invariant: each tiered replica has one task, and only that task changes its remote segments.
-//! Invariant: no lock of a partition, a log or a list is held while the store is asked.
+//! Invariant: no lock of a partition, a log or a list is held during a store request.
 
 mod deleted_topics;
 mod limits;
@@ -52,13 +52,12 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// So many segments of a partition are deleted, described or looked for at a time.
+/// The maximum number of a partition's segments that are deleted, described or checked at once.
 const AT_ONCE: usize = 32;
 
-/// A topic's id and a partition's number.
 type Key = (Uuid, i32);
 
-/// The tiering of one broker. Its errors are lines for the operator.
+/// A broker's tiered storage manager. Its errors are messages for the operator.
 pub struct Tiering {
     tier: Arc<Tier>,
     config: Arc<DynamicConfig>,
@@ -83,7 +82,6 @@ pub struct TieringParts {
     pub credentials: NodeCredentials,
 }
 
-/// What remote reads need.
 impl Tier {
     pub fn storage(&self) -> &RemoteStorage {
         &self.settings.storage
@@ -140,7 +138,7 @@ impl Tiering {
         Status { problem, partitions, topics: self.tier.counters() }
     }
 
-    /// Does all the work, until it is dropped.
+    /// Runs all tiering tasks until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         let mut tasks = JoinSet::new();
         tasks.spawn(boxed(lists::follow(Arc::clone(&self))));
@@ -213,8 +211,8 @@ impl Tiering {
         Backoff::new(Duration::from_millis(250), self.interval()).exact(failures)
     }
 
-    /// Waits until this broker has the metadata that the active controller has now. A broker that was
-    /// paused or cut off thus learns of it before it deletes.
+    /// Waits for the active controller's current metadata, so that a paused or partitioned broker
+    /// does not delete based on stale state.
     async fn catch_up_with_controller(&self) -> Result<(), String> {
         if self.controller.confirm_current().await { Ok(()) } else { Err("the active controller does not answer".to_owned()) }
     }
@@ -233,13 +231,13 @@ impl Tiering {
         (found, Ok(()))
     }
 
-    /// Brings segments of one partition into a state.
+    /// Writes a state change of one partition's segments to `__remote_log_metadata`.
     async fn announce(&self, segments: &[SegmentMetadata], state: SegmentState) -> Result<(), String> {
         self.write(segments.iter().map(|segment| Event::new(segment, state)).collect()).await
     }
 
-    /// Deletes segments of one partition. `may_go_on` is asked with current metadata, before the list
-    /// says so and again afterwards, because nothing fences the write of a deposed leader.
+    /// Deletes segments of one partition. Checks `may_go_on` against fresh metadata before and
+    /// after recording the deletion, because nothing fences a former leader's write.
     async fn delete(&self, segments: &[SegmentMetadata], may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
         let Some(first) = segments.first() else { return Ok(()) };
         let _turn = self.limits.deletions.turn(self.setting("remote.log.manager.expiration.thread.pool.size")).await;
@@ -263,7 +261,7 @@ impl Tiering {
         results.into_iter().try_for_each(|result| result.map_err(text))
     }
 
-    /// Deletes segments that the store has and the list does not.
+    /// Deletes segments that are in the store but not in the remote segment list.
     async fn delete_unlisted(&self, segments: &[ListedSegment], may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
         for some in segments.chunks(AT_ONCE) {
             if !self.may_delete(may_go_on).await? {
@@ -297,7 +295,7 @@ fn view<'a>(list: &'a SegmentList, history: &'a History) -> View<'a> {
     }
 }
 
-/// It takes fresh entropy, because the clone of a running machine has the same generators.
+/// Returns an id from fresh entropy, because a cloned VM would repeat a seeded generator.
 fn new_id() -> Uuid {
     Uuid::random(&mut Random::from_entropy())
 }

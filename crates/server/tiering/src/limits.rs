@@ -18,9 +18,9 @@ const DISK_PATIENCE: Duration = Duration::from_millis(100);
 pub(super) struct Limits {
     pub(super) uploads: Pool,
     pub(super) deletions: Pool,
-    /// Listings, and the checks before segments leave the disk.
+    /// Permits for store listings, and for the checks before local segments are deleted.
     pub(super) searches: Pool,
-    /// Empty leaders that catch up with their lists. A store that hangs must not hold them up.
+    /// Permits for empty leaders that load their segment lists, which a hung store must not block.
     pub(super) elections: Pool,
     disk: Pool,
     uploaded: Mutex<TokenBucket>,
@@ -58,7 +58,7 @@ impl Limits {
     }
 }
 
-/// Turns whose number is a config that may change.
+/// A semaphore whose size follows a dynamic config.
 pub(super) struct Pool {
     turns: Semaphore,
     size: Mutex<u64>,

@@ -1,8 +1,8 @@
 //! The lists of all remote segments of the cluster, kept in step with `__remote_log_metadata`. Sources:
 //! `TopicBasedRemoteLogMetadataManager`, `ConsumerTask`.
 //!
-//! Invariant: a list has only what the topic has now. If the topic is cut, replaced or repartitioned,
-//! it is read again, so that leaders see what it lacks and mend it before another broker needs it.
+//! Invariant: a list mirrors the topic. If that is truncated, replaced or repartitioned, it is read
+//! again, so that leaders repair what is missing before another broker needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,13 +30,13 @@ use super::status::QUIET_FAILURES;
 use super::{Key, Tiering};
 
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
-/// That many pauses take about three seconds.
+/// The number of failed fetches that are not logged, about three seconds of backoff.
 const QUIET_FETCHES: u32 = 8;
 const RECORDS_OF_A_BATCH: usize = 250;
 
 #[derive(Default)]
 pub(super) struct Lists {
-    /// One for each partition of the topic.
+    /// One shard per partition of `__remote_log_metadata`.
     shards: watch::Sender<Vec<Arc<Shard>>>,
     is_wanted: AtomicBool,
     wanted: Notify,
@@ -54,7 +54,7 @@ struct Shard {
 #[derive(Clone, Copy)]
 struct Progress {
     cursor: Cursor,
-    /// The end offset that was seen first.
+    /// The first end offset seen. The shard is ready once it has read this far.
     ready_at: Option<i64>,
 }
 
@@ -73,7 +73,7 @@ pub(super) fn not_ready() -> String {
 }
 
 impl Lists {
-    /// Has the topic created if it is missing.
+    /// Requests the creation of `__remote_log_metadata` if it is missing.
     pub(super) fn want(&self) {
         if !self.is_wanted.swap(true, Ordering::AcqRel) {
             self.wanted.notify_one();
@@ -85,7 +85,7 @@ impl Lists {
         shards.get(shard_of(key, shards.len()) as usize).cloned()
     }
 
-    /// Shows a partition's list to `look`, unless it is not loaded.
+    /// Calls `look` with a partition's segment list. Fails if that is not loaded.
     pub(super) fn with<T>(&self, key: Key, look: impl FnOnce(&SegmentList) -> T) -> Result<T, String> {
         let shard = self.shard(key).ok_or_else(not_ready)?;
         let lists = shard.lists.lock();
@@ -111,7 +111,7 @@ impl Lists {
         }
     }
 
-    /// Shows `visit` each loaded list that has segments. Returns whether all are loaded.
+    /// Visits each loaded, non-empty segment list. Returns whether all are loaded.
     pub(super) fn each(&self, visit: &mut dyn FnMut(Key, &SegmentList)) -> bool {
         let shards = self.shards.borrow().clone();
         let ready: Vec<_> = shards.iter().filter(|shard| shard.progress().is_ready()).collect();
@@ -173,7 +173,7 @@ impl Shard {
         let advanced = progress.cursor.advance(bytes, &mut |record| match record.value.map_or(Ok(None), Event::decode) {
             Ok(Some(event)) => {
                 let key = (event.segment.topic_id, event.segment.partition);
-                // After a change of the count, Kafka's brokers do not find the other records either.
+                // Like Kafka, ignore records that map to another partition after the count changed.
                 if shard_of(key, shard_count) == index {
                     lists.entry(key).or_default().apply(&event);
                     changed.extend(before.is_ready().then_some(key));
@@ -267,7 +267,7 @@ pub(super) async fn follow(tiering: Arc<Tiering>) {
     }
 }
 
-/// Keeps trying until it is dropped.
+/// Retries creating `__remote_log_metadata` until the future is dropped.
 async fn create(tiering: &Tiering) {
     let (lists, settings) = (&tiering.tier.lists, &tiering.tier.settings);
     while !lists.is_wanted.load(Ordering::Acquire) {
@@ -311,13 +311,13 @@ async fn read_once(tiering: &Tiering, topics: &OwnTopics, topic: &TopicImage, sh
         let result = match fetched {
             Ok(Fetched::Records { bytes, high_watermark }) => {
                 if !bytes.is_empty() {
-                    // A long load would otherwise keep a thread from clients.
+                    // Yield, so that a long load does not starve client requests.
                     tokio::task::yield_now().await;
                 }
                 shard.apply(tiering, topic.partition_count(), &bytes, high_watermark)
             }
             Ok(Fetched::Cut) => topics.offset(topic, index, EARLIEST_TIMESTAMP).await.map(|start_offset| {
-                tracing::info!("{METADATA_TOPIC}-{index} was cut, so it is read from offset {start_offset}");
+                tracing::info!("{METADATA_TOPIC}-{index} was truncated, so it is read from offset {start_offset}");
                 shard.begin_again(tiering, start_offset);
             }),
             Err(problem) => Err(problem),

@@ -1,5 +1,5 @@
-//! Tells the store where a log starts, so that a replica which has lost its disk, a restore and a reader
-//! of the bucket know it too. [`LogStarts`] has the objects. Kafka keeps it only on the replicas.
+//! Persists log start offsets in the store ([`LogStarts`]), for replicas that lose their disk,
+//! restores and direct readers of the bucket. Kafka keeps them only on the replicas.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use tokio::time::timeout;
 
 use super::{Tiering, key_of, text};
 
-/// Below the 30 seconds after which clients give a request up.
+/// Shorter than the clients' default request timeout of 30 seconds.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 impl Tiering {
-    /// For DeleteRecords, which must not succeed while the records could come back.
+    /// Stores the new log start, so DeleteRecords cannot succeed while its records could reappear.
     pub async fn confirm_deletion(&self, partition: &Partition, offset: i64) -> Result<(), ErrorCode> {
         self.store_log_start(partition, offset).await.map_err(|cause| {
             let name = partition.topic_partition();
@@ -43,7 +43,7 @@ impl Tiering {
             if starts.has(epoch, offset) {
                 return Ok(());
             }
-            // A clone's start would delete the original's records.
+            // A cloned cluster's log start would delete the original cluster's records.
             self.owns_bucket().await?;
             starts.add(self.storage(), epoch, offset).await.map_err(text)
         };

@@ -12,7 +12,7 @@ const SEGMENTS_KEPT: usize = 4096;
 #[derive(Clone)]
 pub struct MarkerSearch {
     pub next_offset: i64,
-    /// The epoch of the offset before that. A log with another one there has another history.
+    /// The leader epoch just before `next_offset`. A log with another epoch there has diverged.
     pub epoch: Option<i32>,
     /// By producer id: whether its first marker aborts.
     pub aborts: BTreeMap<i64, bool>,
@@ -22,7 +22,7 @@ pub struct MarkerSearch {
 pub struct MarkerSearches(Mutex<VecDeque<(Uuid, MarkerSearch)>>);
 
 impl MarkerSearches {
-    /// Returns the search after a segment as far as it has come in this log, or a new one at `from`.
+    /// Resumes the cached marker search after a segment, or starts a new one at `from`.
     pub fn resume(&self, segment_id: Uuid, log: &Log, from: i64) -> MarkerSearch {
         let known = self.0.lock().iter().find(|it| it.0 == segment_id).map(|it| it.1.clone());
         let known = known.filter(|it| it.next_offset <= log.high_watermark() && log.epoch_of(it.next_offset - 1) == it.epoch);

@@ -59,7 +59,7 @@ pub(super) enum Fetched {
         bytes: Bytes,
         high_watermark: i64,
     },
-    /// The partition no longer has all that was read from it.
+    /// The partition was truncated, and no longer has everything that was read.
     Cut,
 }
 
@@ -68,7 +68,7 @@ impl Cursor {
         Cursor { partition, start_offset, next_offset: start_offset, last_epoch: -1 }
     }
 
-    /// Moves over fetched batches, and shows `visit` each new record.
+    /// Advances over fetched batches, and calls `visit` for each new record.
     pub(super) fn advance(&mut self, bytes: &Bytes, visit: &mut dyn FnMut(Record)) -> Result<(), BatchError> {
         for batch in Batches::new(bytes).take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. }))) {
             let batch = batch?;
@@ -95,7 +95,7 @@ impl OwnTopics {
         OwnTopics::with(Arc::clone(&parts.replicas), parts.controller.clone(), listener, credentials)
     }
 
-    /// Returns the same with connections of its own, so that a fetch that waits ends with its caller.
+    /// Returns a copy with its own connections, so that dropping it cancels a waiting fetch.
     pub(super) fn apart(&self) -> OwnTopics {
         OwnTopics::with(Arc::clone(&self.replicas), self.controller.clone(), self.listener.clone(), self.credentials.clone())
     }

@@ -34,7 +34,7 @@ const IDLE_RENEWAL_MS: u64 = 600_000;
 pub(super) struct Ownership {
     topics: OwnTopics,
     cluster_id: String,
-    /// The number of checks that have begun.
+    /// The number of ownership checks started.
     checks: AtomicU64,
     state: tokio::sync::Mutex<State>,
     problem: Mutex<Option<(String, Instant)>>,
@@ -43,7 +43,7 @@ pub(super) struct Ownership {
 #[derive(Default)]
 struct State {
     notes: Notes,
-    /// The id of the topic that the notes are from.
+    /// The id of the owner topic that was read, and the read position.
     read: Option<(Uuid, Cursor)>,
     /// The number and the result of the last check without a claim, and with one.
     results: [Option<(u64, Result<(), String>)>; 2],
@@ -63,7 +63,7 @@ impl Ownership {
         Ownership { topics, cluster_id, checks: AtomicU64::new(0), state: tokio::sync::Mutex::default(), problem: Mutex::default() }
     }
 
-    /// Work that has failed is tried again within the `interval`, so an older failure holds nothing up.
+    /// Returns the last failure, unless it is older than the retry `interval`.
     pub(super) fn problem(&self, interval: Duration) -> Option<String> {
         self.problem.lock().clone().filter(|(_, at)| at.elapsed() < 2 * interval + Duration::from_secs(60)).map(|(problem, _)| problem)
     }
@@ -90,8 +90,8 @@ impl Ownership {
     }
 }
 
-/// Keeps the token fresh while nothing else does. A block-level image of the cluster looks like a restart,
-/// and only a newer token than its own shows it that the original has gone on.
+/// Renews the ownership token while idle. A block-level clone looks like a restart, and can detect
+/// the running original only by a token newer than its own.
 pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
     let mut has_failed = false;
     loop {
@@ -107,8 +107,7 @@ pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
 }
 
 impl Tiering {
-    /// Fails unless this cluster owns the store now, and claims a free one. Call it before each write
-    /// or deletion.
+    /// Fails unless this cluster owns the store, claiming it if free. Call before each change.
     pub async fn owns_bucket(&self) -> Result<(), String> {
         self.check_store(true).await
     }
@@ -124,8 +123,7 @@ impl Tiering {
         self.check_is_no_clone(&mut *self.ownership.state.lock().await).await
     }
 
-    /// Takes the notes that this broker's disk has beyond those that it has read. Committed or not, a
-    /// token there is one of this cluster.
+    /// Reads the unread ownership records of the local replica. Even uncommitted tokens are ours.
     async fn read_own_replica(&self) -> Result<(), String> {
         let Some(partition) = self.replicas.partition(OWNER_TOPIC, 0).ok().filter(|it| !it.is_stalled()) else { return Ok(()) };
         let Ok(log) = partition.log() else { return Ok(()) };
@@ -228,8 +226,7 @@ impl Tiering {
         self.prepare_first_claim().await
     }
 
-    /// A cluster that Apache Kafka has tiered has no marker yet, so its segments show which store is
-    /// the right one.
+    /// Verifies the store by its segments, as a cluster tiered by Apache Kafka has no marker.
     async fn prepare_first_claim(&self) -> Result<(), String> {
         let mut problem = None;
         for segment in self.tier.lists.samples(&self.replicas.image())? {

@@ -28,7 +28,7 @@ use tokio::time::timeout;
 use super::status::{PartitionStatus, QUIET_FAILURES};
 use super::{Tiering, key_of, text, view};
 
-/// So many partitions list or check their objects at a time.
+/// The maximum number of partitions that list or check their objects concurrently.
 const SEARCHES: u64 = 16;
 /// Retention follows the wall clock, which may jump.
 const LONGEST_SLEEP_MS: u64 = 3_600_000;
@@ -63,8 +63,7 @@ impl Replica {
     }
 }
 
-/// The parts of a round. Each pauses by itself after a failure, so that a store that refuses
-/// deletions still gets uploads.
+/// The steps of a round. Each has its own backoff, so failing deletions do not block uploads.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Inherit,
@@ -85,7 +84,7 @@ impl Step {
             Step::Release => "segments stay on the disk",
             Step::Expire => "retention is not applied",
             Step::Copy => "segments are not uploaded",
-            Step::Delete | Step::Sweep => "old objects stay in the store",
+            Step::Delete | Step::Sweep => "expired objects are not deleted from the store",
             Step::Start => "the log start is not compared with the store's, so deleted records can come back",
         }
     }
@@ -102,13 +101,13 @@ struct Failure {
 struct Memory {
     role: Option<Role>,
     failures: BTreeMap<Step, Failure>,
-    /// An upload whose end is not in the list yet.
+    /// A finished upload whose completion is not in the segment list yet.
     unannounced: Option<Box<SegmentMetadata>>,
-    /// Uploads that this task has given up, so nobody will finish them.
+    /// Uploads that this task abandoned, which will never finish.
     abandoned: Vec<Uuid>,
     /// Finished segments that the store lacks, while the disk or another object has their records.
     missing: Vec<Uuid>,
-    /// Since when the replicas in sync have known that a segment is needless.
+    /// When all in-sync replicas learned that each segment is obsolete.
     needless_since_ms: BTreeMap<Uuid, u64>,
     /// When the store was first changed after the last sweep.
     unswept_since_ms: Option<u64>,
@@ -116,11 +115,11 @@ struct Memory {
     swept_uploads: u64,
     /// The role in which the last sweep was made.
     swept_as: Option<Role>,
-    /// When this leader first asked for the list, while it served nobody.
+    /// When this leader, not yet serving, began to wait for the segment list.
     awaits_list_since_ms: Option<u64>,
-    /// The log may be from a snapshot of the disk, and so lack a later start.
+    /// Whether the log may come from a disk snapshot, and so have a stale start offset.
     may_be_set_back: bool,
-    /// This leader knows the log start of those before it.
+    /// Whether this leader knows the log start offset of previous leaders.
     has_learned_start: bool,
     /// The store is known to have this log start.
     stored_start: i64,
@@ -134,7 +133,7 @@ struct Memory {
 struct Role {
     /// `None` for a follower.
     leader_epoch: Option<i32>,
-    /// Also while the replica drains.
+    /// Stays true while the replica drains after tiering was disabled.
     is_tiered: bool,
 }
 
@@ -232,7 +231,7 @@ struct Round<'a> {
     role: Role,
     log: Arc<Log>,
     history: History,
-    /// Empty until a step needs them.
+    /// The local segments, listed only when a step needs them.
     local: Vec<LocalSegment>,
     highest_remote_offset: i64,
     memory: &'a mut Memory,
@@ -303,7 +302,7 @@ impl Round<'_> {
         if !self.is_due(retry_ms) {
             return;
         }
-        // Thousands of rounds may wait at a time, and most steps have nothing to do.
+        // Boxed, because thousands of rounds may be pending and most steps have nothing to do.
         let result = match step {
             Step::Inherit => Box::pin(self.inherit()).await,
             Step::Start => Box::pin(self.share_log_start()).await,

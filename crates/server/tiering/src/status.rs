@@ -7,7 +7,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 use tokio::time::Instant;
 
-/// Fewer failures in a row are usual when a leader changes.
+/// The consecutive failures tolerated without a warning, as a leader change causes a few.
 pub(super) const QUIET_FAILURES: u32 = 3;
 const REMINDER: Duration = Duration::from_secs(60);
 const MAX_CAUSES: usize = 20;

@@ -1,5 +1,5 @@
-//! The part of tiering that exists before the broker runs. It collects news from the metadata and the
-//! logs, and serves followers that continue from the store. It does not know the replicas, which own it.
+//! The tiering state that exists before the broker runs. It collects metadata and log changes, and
+//! serves follower rebuilds. The replicas own it, so it has no reference to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
@@ -35,7 +35,7 @@ pub struct Tier {
 
 #[derive(Default)]
 pub(super) struct News {
-    /// The partitions that need a look, and whether all do.
+    /// The dirty partitions, and whether all partitions are dirty.
     partitions: Mutex<(BTreeSet<TopicPartition>, bool)>,
     arrived: Notify,
     /// The tiered topics whose deletion this broker has just seen.

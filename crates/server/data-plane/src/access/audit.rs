@@ -1,5 +1,5 @@
-//! The audit log, with Kafka's logger and text: denials at INFO, what is allowed at DEBUG, and all
-//! other questions at TRACE. Source: `StandardAuthorizerData.logAuditMessage`.
+//! The authorizer's audit log, in Kafka's format: denied operations at INFO, allowed ones at DEBUG,
+//! all other checks at TRACE. Source: `StandardAuthorizerData.logAuditMessage`.
 //!
 //! Differs: the log escapes line breaks in names, so one decision is always one line.
 
@@ -9,7 +9,7 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation;
 use tracing::{Level, debug, info, trace};
 
-/// When the answer to a question is logged above TRACE.
+/// Which results of an authorization check are logged above TRACE.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Logged {
     Always,
@@ -17,7 +17,7 @@ pub(super) enum Logged {
     Never,
 }
 
-/// A question to the authorizer.
+/// An operation on a resource that needs authorization.
 pub(super) struct Action<'a> {
     pub(super) operation: AclOperation,
     pub(super) resource: Resource<'a>,

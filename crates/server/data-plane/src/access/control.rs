@@ -25,12 +25,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::audit::{self, Action, Logged};
 
-/// The number of principals whose denials are counted apart.
+/// The maximum number of principals that get their own denial counter.
 const MAX_COUNTED_PRINCIPALS: usize = 100;
-/// Stands for all further principals. No principal has this text, because it has no colon.
+/// The counter key for all further principals. It has no colon, so no real principal matches it.
 const OTHER_PRINCIPALS: &str = "other";
 
-/// Answers the questions of all requests.
+/// Authorizes the requests of all connections against the current ACLs.
 pub struct AccessControl {
     authorizer: RwLock<Arc<Authorizer>>,
     /// Is 0 until the ACLs are loaded, and grows after each change of `authorizer`.
@@ -54,7 +54,7 @@ impl AccessControl {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Returns how often each principal was refused something.
+    /// Returns the number of denied operations per principal.
     pub fn denials(&self) -> BTreeMap<String, u64> {
         self.denials.lock().clone()
     }
@@ -64,7 +64,7 @@ impl AccessControl {
     }
 
     pub(super) fn authorize(&self, ctx: &RequestContext, action: &Action<'_>) -> Result<(), ErrorCode> {
-        // The version is read first, so that an old decision is never remembered under a new one.
+        // Read the version first, so that a stale decision is never cached under a newer version.
         let version = self.version.load(Ordering::Acquire);
         let decide = || self.decide(ctx, action, version > 0);
         match audit::shows_allowed() {
@@ -128,7 +128,7 @@ fn has_networks(image: &MetadataImage) -> bool {
     image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_cidr_acls())
 }
 
-/// Warns once of the ACLs among `is_news` whose host is a network that matches no client.
+/// Logs one warning for the selected ACLs whose host is a network that can match no client.
 pub fn warn_of_inert_networks(image: &MetadataImage, is_news: impl Fn(&AccessControlEntry) -> bool) {
     let entries = image.acls.entries.values();
     let mut reasons = entries.filter_map(|entry| why_network_is_inert(&entry.host, has_networks(image)).filter(|_| is_news(entry)));
@@ -145,7 +145,7 @@ impl Publisher for AccessControl {
         "AccessControl"
     }
 
-    /// All changes take effect together, so no request finds an ALLOW without the DENY before it.
+    /// Applies all changes atomically, so no request sees an ALLOW without an earlier DENY.
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         if self.is_loaded() && !delta.acls_changed() && !delta.features_changed() {
             return;

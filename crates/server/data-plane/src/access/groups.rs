@@ -1,5 +1,5 @@
-//! What a client learns from the four APIs that describe groups. It needs DESCRIBE on a group, and
-//! on every topic that the description names. Source: `KafkaApis.handleConsumerGroupDescribe`.
+//! Authorization for the four APIs that describe groups. A client needs DESCRIBE on a group, and on
+//! every topic that the description names. Source: `KafkaApis.handleConsumerGroupDescribe`.
 
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -7,7 +7,7 @@ use ottla_wire::protocol::messages::*;
 
 use super::{Access, Resource};
 
-/// A group in the response of one of these APIs.
+/// A group's entry in a describe-groups response.
 pub trait Description {
     fn denied(group_id: String) -> Self;
 
@@ -15,7 +15,7 @@ pub trait Description {
     fn shown(self, access: Access<'_>, with_operations: bool) -> Self;
 }
 
-/// Returns the groups that the client may not describe, and then what `describe` says of the others.
+/// Returns error entries for unauthorized groups, followed by `describe`'s results for the rest.
 pub async fn described<G: Description, F: Future<Output = Vec<G>>>(
     access: Access<'_>,
     mut group_ids: Vec<String>,
@@ -27,8 +27,8 @@ pub async fn described<G: Description, F: Future<Output = Vec<G>>>(
     denied.into_iter().map(G::denied).chain(shown).collect()
 }
 
-/// Takes the response's module and, if it names topics, where they are and Kafka's text for a
-/// hidden one.
+/// Implements [`Description`] for a response module. If the response names topics, also takes a
+/// function that lists them and Kafka's error message for an unauthorized topic.
 macro_rules! description {
     ($response:ident $(, $topics:ident, $text:expr)?) => {
         impl Description for $response::DescribedGroup {

@@ -1,13 +1,13 @@
-//! What the client of a request may do. Handlers ask `node.access(ctx)`, and the ACLs of the newest
-//! metadata decide. Source: `AuthHelper`.
+//! Request authorization. Handlers call `node.access(ctx)`, which checks the ACLs of the latest
+//! metadata. Source: `AuthHelper`.
 //!
-//! Invariant: without an authorizer everything is allowed, and a question costs one comparison.
-//! Invariant: a handler asks before it changes anything, and before it tells whether a name exists.
-//! What a node does for itself within its process is not a request, and needs no rights.
+//! Invariant: without an authorizer everything is allowed, and a check costs one comparison.
+//! Invariant: a handler authorizes before it changes anything or reveals whether a name exists. A
+//! node's in-process calls are not requests and need no permissions.
 //!
-//! Differs: Kafka leaves it to the active controller to judge a request that a broker forwards.
-//! Here the broker judges it too, because it may be that controller, or become it while the request
-//! waits. So all nodes need the same `super.users`.
+//! Differs: in Kafka only the active controller authorizes a forwarded request. Here the broker
+//! does too, because it may be that controller, or become it while the request waits. So all nodes
+//! need the same `super.users`.
 
 mod audit;
 mod control;
@@ -28,7 +28,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 /// Returns whether a client may see the topic of this name.
 pub(crate) type TopicFilter = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// The rights of a request's client.
+/// Checks the permissions of a request's client.
 #[derive(Clone, Copy)]
 pub struct Access<'a> {
     /// `None` if everything is allowed.
@@ -43,17 +43,17 @@ impl<'a> Access<'a> {
         Access { control, ctx, logged: Logged::Always, references: 1 }
     }
 
-    /// For questions whose denial refuses nothing: they filter a list, or another right will do.
+    /// Logs denials only at TRACE. For checks that filter a list or have a fallback permission.
     pub fn quietly(self) -> Access<'a> {
         Access { logged: Logged::IfAllowed, ..self }
     }
 
-    /// For questions after which the client does not use the resource.
+    /// Logs all results only at TRACE. For checks that do not lead to a use of the resource.
     pub fn silently(self) -> Access<'a> {
         Access { logged: Logged::Never, ..self }
     }
 
-    /// Tells the audit log for how many partitions a question is asked.
+    /// Sets the number of partitions that the audit log reports for a check.
     pub(crate) fn for_partitions(self, count: usize) -> Access<'a> {
         Access { references: count, ..self }
     }
@@ -63,13 +63,13 @@ impl<'a> Access<'a> {
         Access { control: self.control.filter(|_| !self.quietly().may(operation, Resource::CLUSTER)), ..self }
     }
 
-    /// Returns whether any question can be denied.
+    /// Returns whether any operation can be denied.
     pub fn is_restricted(self) -> bool {
         self.control.is_some()
     }
 
-    /// Returns what the answers depend on besides the principal: the version of the ACLs and the
-    /// client's host. Returns `None` if everything is allowed.
+    /// Returns the inputs of authorization besides the principal: the ACL version and the client's
+    /// host. Returns `None` if everything is allowed.
     pub(crate) fn basis(self) -> Option<(u64, IpAddr)> {
         self.control.map(|control| (control.version(), self.ctx.client_address.ip()))
     }
@@ -88,8 +88,7 @@ impl<'a> Access<'a> {
         self.check(operation, resource).is_ok()
     }
 
-    /// Returns a check for resources of one type that logs a denied name once, however often a
-    /// request repeats it.
+    /// Returns a check for one resource type that logs each denied name only once.
     fn once_for_each_name(self, operation: AclOperation) -> impl FnMut(Resource<'_>) -> Result<(), ErrorCode> {
         let mut denied = BTreeMap::new();
         move |resource| match denied.get(resource.name) {

@@ -16,7 +16,6 @@ use super::transaction::TransactionCoordinator;
 use crate::inter_broker::batches::{BatchedCall, Batches};
 use crate::inter_broker::{InterBroker, Leader};
 
-/// An error code for each partition.
 type Results = Vec<(TopicPartition, ErrorCode)>;
 
 /// The partitions of one producer's transaction.
@@ -29,7 +28,7 @@ pub(crate) struct AddPartitions {
     pub(crate) verify_only: bool,
 }
 
-/// The coordinators of all transactions.
+/// Routes AddPartitionsToTxn calls to the local or a remote transaction coordinator.
 pub struct AddPartitionsToTxn {
     coordinator: Arc<TransactionCoordinator>,
     brokers: Arc<InterBroker>,
@@ -41,7 +40,7 @@ impl AddPartitionsToTxn {
         AddPartitionsToTxn { coordinator, others: Batches::new(Arc::clone(&brokers)), brokers }
     }
 
-    /// Asks the coordinator once.
+    /// Sends the call to the coordinator, without retries.
     pub(crate) async fn ask(&self, call: AddPartitions) -> Results {
         let coordinator = self.coordinator.partition_for(&call.transactional_id);
         match self.brokers.leader(topic_name::TRANSACTION_STATE, coordinator) {
@@ -98,7 +97,7 @@ impl BatchedCall for AddPartitions {
     fn answer(self, response: Result<&AddPartitionsToTxnResponse, ErrorCode>) -> Results {
         let response = match response {
             Ok(response) => response,
-            // As in Kafka, a coordinator that is too old to be asked does not keep records out.
+            // As in Kafka, records are accepted if the coordinator is too old to verify them.
             Err(ErrorCode::UnsupportedVersion) => return self.all(ErrorCode::None),
             Err(error) => return self.all(error),
         };

@@ -1,11 +1,10 @@
-//! Creates topics because a client needs them: a topic that a metadata request names and that does
-//! not exist, or the topic in which a coordinator keeps its state. Source:
-//! `AutoTopicCreationManager`.
+//! Auto-creates missing topics that a Metadata request names, and the coordinators' internal
+//! topics. Source: `AutoTopicCreationManager`.
 //!
-//! Invariant: one request to the controller is under way for a topic, however many clients ask.
+//! Invariant: at most one controller request per topic is in flight, however many clients need it.
 //!
 //! Differs: Kafka answers the first request with UNKNOWN_TOPIC_OR_PARTITION while it creates the
-//! topic. This broker waits briefly if the controller is well, so the client need not ask again.
+//! topic. This broker waits briefly if the controller is healthy, which saves the client a retry.
 
 use std::sync::Arc;
 
@@ -29,7 +28,7 @@ const NONE: i16 = -1;
 /// Begins to create those of `names` that may be created, with the broker's defaults, and waits
 /// briefly for them to be in the metadata image. Returns the others, each with the reason.
 ///
-/// The rights and the quota of the `client` that named the topics apply. It is `None` for the
+/// The ACLs and the quota of the `client` that named the topics apply. It is `None` for the
 /// coordinators' topics, because the broker creates those for itself.
 pub async fn create(broker: &Arc<Broker>, client: Option<&RequestContext>, names: &[&str]) -> Vec<(String, ErrorCode)> {
     create_with(broker, client, names, &[]).await
@@ -102,8 +101,7 @@ fn log_results(response: CreateTopicsResponse) {
     }
 }
 
-/// Returns the number of partitions, the number of replicas and the configs for a topic of which
-/// only the name is known.
+/// Returns the partition count, replication factor and configs for an auto-created topic.
 fn creatable_topic(config: &BrokerConfig, name: &str) -> CreatableTopic {
     let (num_partitions, replication_factor, configs) = match name {
         topic_name::CONSUMER_OFFSETS => (
@@ -140,8 +138,7 @@ fn creatable_topic(config: &BrokerConfig, name: &str) -> CreatableTopic {
                 ],
             )
         }
-        // The controller has its own defaults. The broker's settings replace them only if an
-        // operator has set them.
+        // The broker's settings override the controller's defaults only if set explicitly.
         _ => {
             let is_set = |name: &str| config.originals().contains_key(name);
             let partitions = if is_set("num.partitions") { config.num_partitions } else { i32::from(NONE) };

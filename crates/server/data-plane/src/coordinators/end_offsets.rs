@@ -1,4 +1,4 @@
-//! Asks the leaders of partitions, on this broker or others, where their partitions end. Source:
+//! Fetches the end offsets of partitions from their local or remote leaders. Source:
 //! `NetworkPartitionMetadataClient` (KIP-1226).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,6 @@ use crate::inter_broker::{InterBroker, Leader};
 /// Each partition with its high watermark.
 pub(crate) type EndOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
 
-/// Returns the high watermarks of partitions.
 pub async fn end_offsets(brokers: &Arc<InterBroker>, replicas: &Replicas, partitions: BTreeSet<TopicPartition>) -> EndOffsets {
     let mut ends = EndOffsets::new();
     let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();

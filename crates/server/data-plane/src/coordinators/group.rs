@@ -54,8 +54,7 @@ use ottla_wire::protocol::messages::{
 use super::log::CoordinatorLog;
 use crate::access::TopicFilter;
 
-/// How long an answer waits if a member has changed its subscription and the answer changes its
-/// partitions.
+/// The delay of a heartbeat response that changes the assignment after a subscription change.
 ///
 /// The wait works around a fault in librdkafka (2.16, KIP-848). If a client calls `subscribe()` and
 /// `unsubscribe()` in quick succession, and an answer that takes partitions away arrives between
@@ -64,7 +63,6 @@ use crate::access::TopicFilter;
 /// enough, so it waits. The wait costs little, because the next assignment takes far longer.
 const RESUBSCRIPTION_LINGER: Duration = Duration::from_millis(50);
 
-/// The group coordinator. The parts of the broker share it in an `Arc`.
 pub struct GroupCoordinator {
     pub(crate) runtime: Arc<Runtime<GroupShard, CoordinatorLog>>,
     config: GroupCoordinatorConfig,
@@ -85,7 +83,6 @@ struct Newest {
     config: GroupCoordinatorConfig,
 }
 
-/// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupOffset {
     pub group_id: String,
@@ -94,7 +91,7 @@ pub struct GroupOffset {
     pub offset: i64,
 }
 
-/// A group, as the metrics count it.
+/// A group's type, state and member count, for metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSize {
     pub group_id: String,
@@ -104,8 +101,7 @@ pub struct GroupSize {
 }
 
 impl GroupCoordinator {
-    /// Returns a coordinator without shards; it adds them when it receives the first metadata. The
-    /// caller must be within a tokio runtime.
+    /// Creates a coordinator; the first metadata update adds its shards. Requires a tokio runtime.
     pub fn new(dynamic_config: Arc<DynamicConfig>, clock: Arc<dyn Clock>, replicas: Arc<Replicas>) -> GroupCoordinator {
         let config = dynamic_config.static_config();
         let group_config = group_config(config);
@@ -143,8 +139,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Returns the partition of `__consumer_offsets` to which a group belongs. If the topic does
-    /// not exist yet, the configured number of partitions decides.
+    /// Returns a group's `__consumer_offsets` partition, by the configured count if there is no
+    /// topic.
     pub(crate) fn partition_for(&self, group_id: &str) -> i32 {
         let image = self.replicas.image();
         let count = image.topics.topic(topic_name::CONSUMER_OFFSETS).map(|topic| topic.partition_count());
@@ -152,9 +148,8 @@ impl GroupCoordinator {
         java_hash::partition_for(group_id, count)
     }
 
-    /// Returns a function that takes the regular expressions that a shard wants to resolve, and
-    /// resolves them in tasks of their own, so that the shard need not wait. They match only the
-    /// topics that are `visible` to the member whose request has caused the resolution.
+    /// Returns a function that resolves a shard's pending regex subscriptions in background tasks.
+    /// They match only the topics `visible` to the member that triggered the resolution.
     fn regex_resolver(&self, partition: i32, visible: Option<TopicFilter>) -> impl FnOnce(&mut GroupShard) + Send + 'static {
         let (runtime, tasks) = (Arc::clone(&self.runtime), self.tasks.clone());
         move |shard| {
@@ -203,18 +198,16 @@ impl GroupCoordinator {
             return Err(ErrorCode::InvalidGroupId);
         }
         let partition = self.partition_for(&request.group_id);
-        // A member must not lose its group because a replica is slow.
+        // Skips the wait for replication, so that a slow replica cannot expire a member.
         match self.runtime.run_now(partition, move |shard, now| shard.heartbeat(now, &request)).await {
             Ok(answer) => answer,
-            // The shard is still loading, so it cannot check the member, which very probably
-            // exists.
+            // A loading shard cannot check the member, which most likely exists.
             Err(ErrorCode::CoordinatorLoadInProgress) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// Returns whether the configs and the features of the cluster let members use the consumer
-    /// protocol (KIP-848).
+    /// Returns whether configs and cluster features enable the consumer protocol (KIP-848).
     pub fn is_consumer_protocol_enabled(&self) -> bool {
         self.consumer_protocol_enabled && self.replicas.image().features.level(features::GROUP_VERSION) >= 1
     }
@@ -269,8 +262,7 @@ impl GroupCoordinator {
         described.await
     }
 
-    /// Returns whether the configs and the features of the cluster let members use the streams
-    /// protocol (KIP-1071).
+    /// Returns whether configs and cluster features enable the streams protocol (KIP-1071).
     pub fn is_streams_protocol_enabled(&self) -> bool {
         self.streams_protocol_enabled && self.replicas.image().features.level(features::STREAMS_VERSION) >= 1
     }
@@ -285,7 +277,6 @@ impl GroupCoordinator {
         beat.await.unwrap_or_else(StreamsHeartbeatAnswer::from)
     }
 
-    /// Returns the interval at which the members of this group must send heartbeats.
     pub fn streams_heartbeat_interval_ms(&self, group_id: &str) -> i32 {
         let image = self.replicas.image();
         let own = image.configs.value(&ConfigResource::group(group_id), "streams.heartbeat.interval.ms");
@@ -339,8 +330,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Stores a group's offsets. The topics in `request` must exist, and must have their names and
-    /// ids.
+    /// Stores a group's offsets. The topics must exist, and have both name and id set.
     pub(crate) async fn commit_offsets(
         &self,
         ctx: &RequestContext,
@@ -351,8 +341,7 @@ impl GroupCoordinator {
         self.runtime.submit_batchable(partition, move |shard, now| shard.commit_offsets(now, &client, &request)).await
     }
 
-    /// Stores a group's offsets within the producer's transaction. The topics in `request` must
-    /// exist.
+    /// Stores a group's offsets within the producer's transaction. The topics must exist.
     pub(crate) async fn commit_transactional_offsets(
         &self,
         ctx: &RequestContext,
@@ -370,8 +359,7 @@ impl GroupCoordinator {
         let ended = self.runtime.end_transaction(partition, marker);
         async move {
             ended.await.map_err(|error| match error {
-                // The sender of the marker deals with partitions and not with coordinators, so it
-                // gets an error that concerns a partition.
+                // The marker's sender expects partition errors, not coordinator errors.
                 ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => {
                     ErrorCode::NotLeaderOrFollower
                 }
@@ -392,8 +380,7 @@ impl GroupCoordinator {
             let fetch = |shard: &GroupShard| shard.fetch_offsets(&request, require_stable);
             if require_stable { view.stable(fetch) } else { view.acknowledged(fetch) }
         });
-        // Consumers before 3.9 do not know COORDINATOR_NOT_AVAILABLE here. After NOT_COORDINATOR
-        // they ask again.
+        // Consumers before 3.9 retry NOT_COORDINATOR here, but not COORDINATOR_NOT_AVAILABLE.
         fetched.await.map_err(|error| if error == ErrorCode::CoordinatorNotAvailable { ErrorCode::NotCoordinator } else { error })
     }
 
@@ -476,7 +463,7 @@ impl GroupCoordinator {
         all
     }
 
-    /// Returns what a shard answers, or nothing if it fails or may be stuck in its disk.
+    /// Returns the result of `read`, or an empty list if it fails or the shard's disk has stalled.
     async fn unless_stalled<T>(&self, partition: i32, read: impl Future<Output = Result<Vec<T>, ErrorCode>>) -> Vec<T> {
         let hosted = self.replicas.partition(topic_name::CONSUMER_OFFSETS, partition);
         let is_stalled = || hosted.as_ref().is_ok_and(|it| it.is_stalled() || it.disk().is_none());
@@ -518,8 +505,7 @@ impl Publisher for GroupCoordinator {
     }
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        // This comes before any shard is loaded, so that every new shard begins with the newest
-        // image.
+        // Set before any shard is loaded, so that new shards start with the latest image.
         self.newest.lock().image = Arc::clone(image);
         if delta.changed_configs().iter().any(|resource| resource.type_ == ConfigResourceType::Broker) {
             let config = group_config(&self.dynamic_config.current());
@@ -564,8 +550,7 @@ impl Publisher for GroupCoordinator {
     }
 }
 
-/// Finds the topics that match a group's regular expressions, and passes the result to the group's
-/// shard. The shard serves other requests in the meantime.
+/// Resolves a group's regex subscriptions outside its shard, and passes the shard the result.
 async fn resolve(
     runtime: Arc<Runtime<GroupShard, CoordinatorLog>>,
     partition: i32,
@@ -610,8 +595,7 @@ fn is_protocol_enabled(config: &BrokerConfig, protocol: &str) -> bool {
     config.value("group.coordinator.rebalance.protocols").as_list().is_some_and(|names| names.iter().any(|name| name == protocol))
 }
 
-/// Returns the names of the configured assignors. The config may also name them by their Java
-/// classes.
+/// Returns the names of the configured assignors, which may be given as Java classes.
 fn consumer_assignors(config: &BrokerConfig) -> Vec<String> {
     let named = config.value("group.consumer.assignors").as_list().unwrap_or_default();
     let mut names = Vec::with_capacity(named.len());
@@ -634,7 +618,7 @@ fn streams_settings(config: &BrokerConfig) -> StreamsSettings {
         },
         acceptable_recovery_lag: config.long("group.streams.acceptable.recovery.lag"),
         rack_tags: config.value("group.streams.rack.aware.assignment.tags").as_list().unwrap_or_default().to_vec(),
-        // The node does not start with any class but the one that is built in.
+        // Startup rejects every plugin class except the built-in one.
         keeps_descriptions: plugin.is_some_and(|class| !class.is_empty()),
     }
 }

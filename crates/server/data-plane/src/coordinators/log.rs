@@ -81,8 +81,7 @@ impl PartitionWriter for CoordinatorLog {
         records: Vec<(Bytes, Option<Bytes>)>,
     ) -> Result<i64, ErrorCode> {
         let TransactionalProducer { producer_id, producer_epoch, verify, guard } = producer;
-        // Every batch has sequence number 0, as in Kafka, because the log does not check the
-        // sequence numbers of coordinators.
+        // Sequence 0, as in Kafka: the log does not check coordinators' sequence numbers.
         let builder = BatchBuilder::new(self.compression).producer(producer_id, producer_epoch, 0).transactional(true);
         let builder = self.filled(builder, &records)?;
         let transaction = AppendTransaction { verify, guard: guard.map(VerificationGuard), ..AppendTransaction::default() };
@@ -101,8 +100,7 @@ impl PartitionWriter for CoordinatorLog {
 }
 
 impl CoordinatorLog {
-    /// Visits the entries from `from` up to the log's end or the high watermark, and returns where
-    /// it has stopped.
+    /// Visits entries from `from` to the log end or high watermark. Returns the offset reached.
     fn visit_log(&self, partition: i32, from: i64, up_to: FetchIsolation, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
         let log = self.partition(partition)?.leader_log(-1)?;
         // The high watermark can move meanwhile.
@@ -150,8 +148,8 @@ impl PartitionLoader for CoordinatorLog {
 /// Passes the records of all whole batches to `visit`. `bytes` must begin with a whole batch.
 /// Returns the offset after the last one, which is in `range` or at its end.
 ///
-/// Differs: Kafka accepts every batch that it can parse. Here a batch that has changed since it was
-/// written ends the load with an error, so that no client gets an offset that nobody has committed.
+/// Differs: Kafka accepts every batch that it can parse. Here a corrupt batch fails the load, so
+/// that no client gets an offset that was never committed.
 fn visit_batches(bytes: &[u8], range: Range<i64>, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
     let from = range.start;
     let mut next = from;
@@ -177,8 +175,7 @@ fn visit_batches(bytes: &[u8], range: Range<i64>, visit: &mut dyn FnMut(LogEntry
             let producer_id = header.is_transactional().then_some(header.producer_id);
             for record in batch.records() {
                 let record = record.map_err(|error| error.error_code())?;
-                // A read starts at the batch that contains its offset, so the first records may lie
-                // before it.
+                // A read starts at a batch boundary, so it may include earlier records.
                 if record.offset >= from
                     && let Some(key) = record.key
                 {
@@ -199,8 +196,7 @@ mod tests {
 
     const END: i64 = 9;
 
-    /// Reads a log as a coordinator does when it loads, and returns the offset and the value of
-    /// each record.
+    /// Loads a log as a coordinator does, and returns each record's offset and value.
     fn load(mut bytes: &[u8]) -> Result<Vec<(i64, Option<Bytes>)>, ErrorCode> {
         let (mut found, mut offset) = (Vec::new(), 0);
         while offset < END {

@@ -2,9 +2,8 @@
 //! their leaders to all others. Sources: `TransactionMarkerChannelManager`,
 //! `KafkaApis.handleWriteTxnMarkersRequest`.
 //!
-//! The coordinator tries again whatever is reported with an error, so that a marker finds the new
-//! leader after a failover. Its epoch is in each marker, and a partition that has seen a later one
-//! refuses the marker.
+//! The coordinator retries every failed marker, so a marker reaches the new leader after a
+//! failover. A partition rejects a marker whose coordinator epoch is stale.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,10 +27,8 @@ use super::log::marker_batch;
 use crate::inter_broker::InterBroker;
 use crate::inter_broker::batches::{BatchedCall, Batches};
 
-/// An error code for each partition of a marker.
 pub(crate) type MarkerResults = Vec<(TopicPartition, ErrorCode)>;
 
-/// Writes markers. Shared as an `Arc`.
 pub(crate) struct MarkerWriter {
     replicas: Arc<Replicas>,
     groups: Arc<GroupCoordinator>,
@@ -52,8 +49,7 @@ impl MarkerWriter {
         MarkerWriter { replicas, groups, clock, timeout, others: Batches::new(brokers) }
     }
 
-    /// Writes a marker to partitions, whichever brokers lead them. A partition that was deleted
-    /// needs no marker.
+    /// Writes a marker to partitions with local or remote leaders. Skips deleted partitions.
     pub(super) async fn write(&self, marker: TransactionMarker, partitions: BTreeSet<TopicPartition>) -> MarkerResults {
         let image = self.replicas.image();
         let (mut results, mut here) = (Vec::new(), Vec::new());
@@ -138,7 +134,7 @@ impl BatchedCall for SentMarker {
     type Request = WriteTxnMarkersRequest;
     type Answer = MarkerResults;
 
-    /// The response names only the producer.
+    /// Markers of one producer conflict, because the response is keyed only by producer id.
     fn conflicts_with(&self, other: &SentMarker) -> bool {
         self.marker.producer_id == other.marker.producer_id
     }
@@ -176,8 +172,7 @@ impl BatchedCall for SentMarker {
                 let error = |it: &TopicPartition| errors.get(it).copied().unwrap_or(ErrorCode::NetworkException);
                 with_each(self.partitions, error)
             }
-            // From a partition this code means that it has no data of the transaction. Here no
-            // partition was asked.
+            // Per partition, this code would mean "no data of the transaction".
             Err(ErrorCode::UnsupportedVersion) => self.all(ErrorCode::NetworkException),
             Err(error) => self.all(error),
         }
@@ -202,7 +197,7 @@ mod tests {
             };
             let topic = |topic: &WritableTxnMarkerTopic| WritableTxnMarkerTopicResult {
                 name: topic.name.clone(),
-                // The last one is missing.
+                // The response omits the last partition.
                 partitions: topic.partition_indexes.iter().copied().filter(|it| *it < 2).map(partition).collect(),
                 ..Default::default()
             };

@@ -1,5 +1,4 @@
-//! The coordinators of this broker. [`ottla_coordinator`] decides, and the files here run it on
-//! the partitions that this broker leads.
+//! Runs the state machines of [`ottla_coordinator`] on the partitions that this broker leads.
 //!
 //! [`group`], [`transaction`] and [`share`] each follow the metadata, load the state of a partition
 //! when this broker begins to lead it, and pass requests on. All three write and read their

@@ -4,8 +4,8 @@
 //! Invariant: every id is used only once in the life of a cluster. The unused ids of a block are
 //! lost when the process ends.
 //!
-//! Differs: a request that finds no id waits briefly for the block if the controller is well. Kafka
-//! has the client ask again.
+//! Differs: a request that finds no id waits briefly for the block if the controller is healthy.
+//! Kafka makes the client retry.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::AllocateProducerIdsRequest;
 use tokio::sync::Notify;
 
-/// The next block is fetched when fewer ids are left, which is a tenth of the controller's blocks.
+/// The next block is prefetched when fewer ids than this are left (a tenth of a block).
 const RESERVE: i64 = 100;
 
 /// The unused ids. `next` is empty if `current` is.
@@ -44,14 +44,13 @@ impl Blocks {
     }
 }
 
-/// Hands out the ids of the current block.
 #[derive(Debug)]
 pub struct ProducerIds {
     broker_id: i32,
     blocks: Mutex<Blocks>,
     /// Notified when another block is needed.
     wanted: Notify,
-    /// Notified after each attempt to fetch one.
+    /// Notified after each attempt to fetch a block.
     attempted: Notify,
 }
 

@@ -6,8 +6,7 @@
 //! the group coordinator does. It must be registered after [`Replicas`], because it reads the
 //! partitions of [`Replicas`].
 //!
-//! Every `share.coordinator.state.topic.prune.interval.ms` the coordinator deletes the redundant
-//! records at the beginning of each partition's log.
+//! Redundant records are pruned every `share.coordinator.state.topic.prune.interval.ms`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,7 +35,6 @@ use super::log::CoordinatorLog;
 
 type Answer<T> = Result<(T, ottla_coordinator::share::Effects), ShareStateError>;
 
-/// The share coordinator. The parts of the broker share it in an `Arc`.
 pub struct ShareCoordinator {
     runtime: Arc<Runtime<ShareShard, CoordinatorLog>>,
     replicas: Arc<Replicas>,
@@ -48,8 +46,7 @@ pub struct ShareCoordinator {
 }
 
 impl ShareCoordinator {
-    /// Returns a coordinator without shards; it adds them when it receives the first metadata. The
-    /// caller must be within a tokio runtime.
+    /// Creates a coordinator; the first metadata update adds its shards. Requires a tokio runtime.
     pub fn new(config: &BrokerConfig, clock: Arc<dyn Clock>, replicas: Arc<Replicas>) -> Arc<ShareCoordinator> {
         let log = Arc::new(CoordinatorLog {
             topic: topic_name::SHARE_GROUP_STATE,
@@ -81,7 +78,7 @@ impl ShareCoordinator {
         coordinator
     }
 
-    /// Returns whether the topic for the states exists.
+    /// Returns whether `__share_group_state` exists.
     pub fn topic_exists(&self) -> bool {
         self.replicas.image().topics.topic(topic_name::SHARE_GROUP_STATE).is_some()
     }
@@ -93,13 +90,11 @@ impl ShareCoordinator {
         key.coordinator_partition(count.and_then(|count| i32::try_from(count).ok()).unwrap_or(self.num_partitions))
     }
 
-    /// Returns whether the cluster has the partition.
     pub(super) fn has_topic_partition(&self, key: &SharePartitionKey) -> bool {
         self.replicas.image().topics.topic_by_id(key.topic_id).is_some_and(|topic| topic.partition(key.partition).is_some())
     }
 
-    /// Runs an operation of a shard. `what` names the operation in the text of an error from the
-    /// runtime.
+    /// Runs a write operation on a shard. `what` names it in error messages.
     async fn write<T: Send + 'static>(
         &self,
         key: SharePartitionKey,
@@ -168,8 +163,7 @@ impl ShareCoordinator {
         self.writes.load(Ordering::Relaxed)
     }
 
-    /// Returns the offset at which each partition's log now begins, for the partitions that were
-    /// pruned.
+    /// Returns the log start offset of each pruned partition.
     pub fn pruned(&self) -> BTreeMap<i32, i64> {
         self.pruned.lock().clone()
     }

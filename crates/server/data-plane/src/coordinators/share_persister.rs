@@ -1,8 +1,7 @@
 //! Reads and writes the states of share partitions at their coordinator, on this broker or another
 //! one (KIP-932). Sources: `DefaultStatePersister`, `PersisterStateManager`.
 //!
-//! Each method asks again while the coordinator is not available, because it may be moving to
-//! another broker.
+//! Each method retries while the coordinator is unavailable, as it may be moving to another broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +20,12 @@ use ottla_wire::protocol::messages::{
 use super::share::ShareCoordinator;
 use crate::inter_broker::{InterBroker, Leader};
 
-/// The first pause between two attempts. Each later one is twice as long.
+/// The exponential backoff between retries.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::MAX);
 /// All attempts take about 13 seconds, which is longer than a broker's default session.
 const ATTEMPTS: u32 = 9;
 
-/// The coordinators of all share partitions. Shared as an `Arc`.
+/// A client for the local and remote share coordinators.
 pub struct SharePersister {
     coordinator: Arc<ShareCoordinator>,
     brokers: Arc<InterBroker>,
@@ -81,7 +80,6 @@ impl SharePersister {
         })
     }
 
-    /// Writes what the partition's leader reports.
     pub(crate) async fn write(&self, key: &SharePartitionKey, state: &WriteState) -> Result<(), ShareStateError> {
         with_retries(|| self.try_write(key, state)).await
     }
@@ -121,7 +119,7 @@ impl SharePersister {
         self.check(key, result.error_code, result.error_message)
     }
 
-    /// Reads how far a group has got.
+    /// Reads the summary of a group's progress in a share partition.
     pub async fn read_summary(&self, key: &SharePartitionKey) -> Result<StateSummary, ShareStateError> {
         with_retries(|| self.try_read_summary(key)).await
     }
@@ -152,7 +150,7 @@ impl SharePersister {
         self.brokers.call(broker, request).await.map_err(ShareStateError::from)
     }
 
-    /// Returns another coordinator's error, if it is one.
+    /// Converts a remote coordinator's error code into a result.
     fn check(&self, key: &SharePartitionKey, error_code: i16, message: Option<String>) -> Result<(), ShareStateError> {
         let code = match ErrorCode::from_code(error_code) {
             ErrorCode::None => return Ok(()),

@@ -19,8 +19,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::CreateTopicsRequest;
 use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
 
-/// The largest number of errors that are remembered. The errors that expire first make room for new
-/// ones.
+/// The maximum number of cached errors. Those that expire first are evicted.
 const MAX_ERRORS: usize = 1000;
 
 /// Creates topics, and remembers which are being created and which could not be created.
@@ -49,12 +48,10 @@ impl StreamsTopics {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // If a thread panicked with the lock, the worst result is a topic that is not requested
-        // again.
         self.state.lock()
     }
 
-    /// Returns the errors of those of these topics that could not be created recently, by name.
+    /// Returns the recent creation errors of the given topics, as (name, message).
     pub fn errors(&self, topics: &[String]) -> Vec<(String, String)> {
         self.state().errors(topics, self.clock.monotonic_ms())
     }
@@ -92,15 +89,14 @@ impl State {
         topics.iter().filter_map(|name| Some((name.clone(), error(name)?))).collect()
     }
 
-    /// Returns those of these topics that must be requested now. The caller must report the result
-    /// to [`State::done`].
+    /// Returns the topics to create now. Report the result to [`State::done`].
     fn begin(&mut self, topics: Vec<CreatableTopic>, now_ms: u64) -> Vec<CreatableTopic> {
         let State { in_flight, errors } = self;
         let has_failed = |name: &str| errors.get(name).is_some_and(|error| error.expires_ms > now_ms);
         topics.into_iter().filter(|topic| !has_failed(&topic.name) && in_flight.insert(topic.name.clone())).collect()
     }
 
-    /// Notes that these topics have been requested, with these errors as the result.
+    /// Records the end of the create request for these topics, and caches its errors.
     fn done(&mut self, asked: &[String], errors: Vec<(String, String)>, now_ms: u64, keep_ms: u64) {
         for name in asked {
             self.in_flight.remove(name);

@@ -1,5 +1,5 @@
-//! The topics that this broker has asked the controller to create on demand, and has no answer for
-//! yet. Source: `inflightTopics` of `DefaultAutoTopicCreationManager`.
+//! Tracks the topics whose auto-creation request to the controller is in flight. Source:
+//! `inflightTopics` of `DefaultAutoTopicCreationManager`.
 
 use std::collections::HashMap;
 
@@ -13,8 +13,8 @@ type End = watch::Receiver<()>;
 pub struct TopicsInCreation(Mutex<HashMap<String, End>>);
 
 impl TopicsInCreation {
-    /// Leaves in `names` the topics that the caller must ask for, in a request that ends with `end`.
-    /// Returns the ends of the requests for all the names.
+    /// Removes the in-flight topics from `names` and registers the rest under `end`; the caller
+    /// must create those. Returns the completion channels for all the original names.
     pub(super) fn begin(&self, names: &mut Vec<&str>, end: &End) -> Vec<End> {
         let (mut topics, mut ends) = (self.0.lock(), Vec::new());
         names.retain(|&name| {

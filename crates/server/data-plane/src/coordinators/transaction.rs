@@ -42,12 +42,11 @@ use super::markers::MarkerWriter;
 use super::producer_ids::ProducerIds;
 use crate::inter_broker::InterBroker;
 
-/// How long a report waits before it tries again to reach a shard that is still loading.
+/// The backoff before marker results are reported again to a shard that is still loading.
 const LOADING_BACKOFF: Duration = Duration::from_millis(20);
 
 type TransactionRuntime = Runtime<TransactionShard, CoordinatorLog>;
 
-/// The transaction coordinator. The parts of the broker share it in an `Arc`.
 pub struct TransactionCoordinator {
     runtime: Arc<TransactionRuntime>,
     config: TransactionCoordinatorConfig,
@@ -58,8 +57,7 @@ pub struct TransactionCoordinator {
 }
 
 impl TransactionCoordinator {
-    /// Returns a coordinator without shards; it adds them when it receives the first metadata. The
-    /// caller must be within a tokio runtime.
+    /// Creates a coordinator; the first metadata update adds its shards. Requires a tokio runtime.
     pub fn new(
         config: &BrokerConfig,
         clock: Arc<dyn Clock>,
@@ -95,8 +93,8 @@ impl TransactionCoordinator {
         TransactionCoordinator { runtime, config: transaction_config, replicas, markers, completed }
     }
 
-    /// Returns the partition of `__transaction_state` to which a transactional id belongs. If the
-    /// topic does not exist yet, the configured number of partitions decides.
+    /// Returns an id's `__transaction_state` partition, by the configured count if there is no
+    /// topic.
     pub(crate) fn partition_for(&self, transactional_id: &str) -> i32 {
         partition_for(&self.replicas.image(), self.config.state_log_num_partitions, transactional_id)
     }
@@ -109,8 +107,7 @@ impl TransactionCoordinator {
         self.runtime.write(partition, move |shard, now| shard.init_producer_id(now, &request)).await?
     }
 
-    /// Adds partitions to a transaction. `client_version` is the transaction.version that the
-    /// client uses.
+    /// Adds partitions to a transaction. `client_version` is the client's transaction.version.
     pub(crate) async fn add_partitions(
         &self,
         transactional_id: String,
@@ -129,8 +126,7 @@ impl TransactionCoordinator {
         self.runtime.write(partition, add).await?
     }
 
-    /// Checks whether the partitions belong to the producer's transaction. Returns an error code
-    /// for each.
+    /// Returns for each partition whether it is in the transaction, as an error code.
     pub(crate) async fn verify_partitions(
         &self,
         transactional_id: String,
@@ -198,8 +194,7 @@ impl TransactionCoordinator {
         &self.markers
     }
 
-    /// Returns a signal that is given whenever some transaction is complete. A task that waits for
-    /// a certain transaction must check whether it was that one.
+    /// Returns a signal that fires when any transaction completes. Waiters must check which one.
     pub(crate) fn completions(&self) -> &Notify {
         &self.completed
     }
@@ -245,7 +240,7 @@ fn transaction_config(config: &BrokerConfig) -> TransactionCoordinatorConfig {
     }
 }
 
-/// What a shard uses of this broker.
+/// The broker services that a transaction shard uses.
 struct BrokerEnvironment {
     producer_ids: Arc<ProducerIds>,
     replicas: Arc<Replicas>,
@@ -262,14 +257,13 @@ impl Environment for BrokerEnvironment {
     }
 
     fn write_markers(&self, markers: TransactionMarkers) {
-        // This fails only if the coordinator no longer exists, and then its shards do not exist
-        // either.
+        // Fails only if the coordinator and its shards have been dropped.
         let _ = self.markers.send(markers);
     }
 }
 
-/// Writes the markers that shards want written, and reports the results. The markers of different
-/// transactions are written concurrently. The function returns when the shards no longer exist.
+/// Writes the markers that shards request, concurrently across transactions, and reports the
+/// results. Returns when the shards are dropped.
 async fn write_requested(
     mut requested: mpsc::UnboundedReceiver<TransactionMarkers>,
     writer: Arc<MarkerWriter>,
@@ -296,11 +290,10 @@ async fn report(runtime: &Weak<TransactionRuntime>, partition: i32, report: Mark
         let answer = runtime.write(partition, move |shard, now| Ok(((), shard.markers_written(now, &told)))).await;
         drop(runtime);
         match answer {
-            // The shard wanted the markers written while it was loading, and its load is not
-            // complete yet.
+            // The shard requested the markers during its load, which has not finished.
             Err(ErrorCode::CoordinatorLoadInProgress) => tokio::time::sleep(LOADING_BACKOFF).await,
             Err(error) => {
-                tracing::debug!(transactional_id = report.transactional_id, %error, "a report of markers did not arrive or changed nothing");
+                tracing::debug!(transactional_id = report.transactional_id, %error, "marker results did not reach the coordinator or had no effect");
                 return;
             }
             Ok(()) => return,

@@ -56,12 +56,10 @@ impl TransactionSupport {
     }
 }
 
-/// The result for one partition: the guard for the append, or `None` if the partition already
-/// belongs to the open transaction.
+/// The guard for an append, or `None` if the partition is already in the open transaction.
 pub(crate) type Verified = Result<Option<VerificationGuard>, ErrorCode>;
 
-/// Returns whether the log must refuse records of a transaction that is not verified
-/// (`transaction.partition.verification.enable`).
+/// Returns the value of `transaction.partition.verification.enable`.
 pub(crate) fn is_required(broker: &Broker) -> bool {
     broker.config().value("transaction.partition.verification.enable").as_bool().unwrap_or(true)
 }
@@ -84,8 +82,7 @@ pub(crate) async fn verify(
     let patience = millis("add.partitions.to.txn.retry.backoff.max.ms").min(millis("request.timeout.ms"));
     let deadline = tokio::time::Instant::now() + patience;
     loop {
-        // This comes before the coordinator is asked, so that no completion is missed in the
-        // meantime.
+        // Registered before the coordinator is called, so that no completion is missed.
         let mut completed = std::pin::pin!(broker.transactions.completions().notified());
         completed.as_mut().enable();
         let verified = verify_once(broker, transactional_id, producer, partitions, support).await;

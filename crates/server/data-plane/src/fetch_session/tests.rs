@@ -160,7 +160,7 @@ fn to_read(context: &FetchContext) -> Vec<i32> {
     context.wanted.iter().map(|wanted| wanted.partition).collect()
 }
 
-/// Returns a session whose partitions all rest, and the waiters of each. Its next epoch is 2.
+/// Returns a session whose partitions are all idle, and their waiters. Its next epoch is 2.
 fn resting(sessions: &FetchSessions, count: i32) -> (i32, Vec<WaiterSet>) {
     let id = new_session(sessions, count, 0);
     let context = sessions.open(id, 1, CLIENT, vec![], &[], 0).expect("the session");

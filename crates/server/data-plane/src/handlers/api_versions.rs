@@ -69,14 +69,13 @@ pub async fn handle(node: &Node, ctx: &RequestContext, request: ApiVersionsReque
     }
 }
 
-/// Returns the response to an unsupported version of ApiVersions. It is sent as version 0, which
-/// every client can read.
+/// Returns the UNSUPPORTED_VERSION response, sent as version 0 so that every client can read it.
 pub(crate) fn unsupported_version(ctx: &RequestContext) -> ApiVersionsResponse {
     let api_keys = announced(ctx.served_apis).into_iter().filter(|api| api.api_key == Api::ApiVersions.code()).collect();
     ApiVersionsResponse { error_code: ErrorCode::UnsupportedVersion.code(), api_keys, ..Default::default() }
 }
 
-/// Returns the served APIs with the versions that clients are told.
+/// Returns the served APIs with the version ranges advertised to clients.
 fn announced(served: &[ApiVersion]) -> Vec<ApiVersion> {
     let mut announced = served.to_vec();
     if let Some(produce) = announced.iter_mut().find(|api| api.api_key == Api::Produce.code()) {
@@ -98,7 +97,7 @@ fn as_forwarded(node: &Node, ctx: &RequestContext, api: ApiVersion) -> Option<Ap
 fn supported(image: &MetadataImage, node_id: i32, version: i16) -> Vec<SupportedFeatureKey> {
     let of_broker = image.cluster.broker(node_id).map(|broker| &broker.supported_features);
     let features = of_broker.or_else(|| image.cluster.controllers.get(&node_id).map(|controller| &controller.supported_features));
-    // Tools would offer to upgrade a feature that only nodes read.
+    // Hide the internal feature, which admin tools would otherwise offer to upgrade.
     let shown = features.into_iter().flatten().filter(|&(name, &(min, _))| name != schema_validation::FEATURE && (version >= 4 || min > 0));
     shown
         .map(|(name, &(min_version, max_version))| SupportedFeatureKey {

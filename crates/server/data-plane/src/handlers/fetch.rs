@@ -16,8 +16,7 @@
 //! - In a session, the broker does not read a partition again whose end the reader has reached, until
 //!   the partition changes. One with an error, or with records that were left out, is read each time.
 //!
-//! Differs: a follower without CLUSTER_ACTION does not get a session that can replace those of
-//! clients.
+//! Differs: a follower without CLUSTER_ACTION cannot evict client sessions.
 //!
 //! Differs: a follower that knows a new leader epoch before this broker does is not refused at once.
 //! It would pause before its next try, and writes with `acks=all` would wait for it.
@@ -50,21 +49,20 @@ use crate::leader_endpoints;
 /// The only `replica.selector.class` that does not always choose the leader.
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// How long a follower waits for this broker to learn of a leader epoch. All brokers read the
-/// metadata within milliseconds.
+/// How long a follower's fetch waits for this broker to learn a newer leader epoch. Metadata
+/// normally reaches all brokers within milliseconds.
 pub const EARLY_FOLLOWER_PATIENCE_MS: u32 = 50;
 
 /// The result of reading all partitions once.
 pub struct Pass {
     results: Vec<(TopicKey, PartitionData)>,
     bytes: usize,
-    /// The response must not wait, because a partition has an error or the reader's log has
-    /// diverged.
+    /// Whether to respond at once, because a partition has an error or the reader's log diverged.
     urgent: bool,
     /// The follower knows newer metadata of a partition than this broker does.
     is_early: bool,
-    /// The partitions of a session that have nothing more for the reader: the position of each in the
-    /// request, and the number of its wake-ups before the read.
+    /// The session partitions where the reader has caught up, as (index in the request, wake-up
+    /// count before the read).
     exhausted: Vec<(usize, u64)>,
 }
 
@@ -80,11 +78,11 @@ pub struct Limits {
     isolation: FetchIsolation,
     /// The id and epoch of the broker that fetches as a follower.
     follower: Option<(i32, i64)>,
-    /// The reader is a follower, and has the right to be one.
+    /// Whether the reader is a follower with CLUSTER_ACTION permission.
     is_privileged: bool,
-    /// The reader is a broker that repairs its log or compares a stray, which needs the right of a follower.
+    /// Whether the reader is a broker repairing a log or comparing a stray. Needs CLUSTER_ACTION.
     is_peer: bool,
-    /// The reader is neither a follower nor such a peer, so the ACLs of topics and the client quotas apply.
+    /// Whether topic ACLs and client quotas apply: the reader is not a follower or peer broker.
     is_client: bool,
     /// The client can read from followers.
     reads_followers: bool,
@@ -92,8 +90,7 @@ pub struct Limits {
     place: Option<(String, Arc<str>)>,
 }
 
-/// Thousands of requests may wait in this future. This function is not `async`, because an `async`
-/// function would keep the whole request in its future.
+/// Not an `async fn`, whose future would hold the whole request: thousands may wait at once.
 pub fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: FetchRequest) -> impl Future<Output = FetchResponse> + Send {
     let opened = open(broker, ctx, &request);
     async move {
@@ -104,8 +101,7 @@ pub fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: FetchRequest)
     }
 }
 
-/// Returns the partitions to read: those that the request names, and those of its session that
-/// may have news.
+/// Returns the partitions to read: those in the request, and the session's awake partitions.
 pub fn open(broker: &Broker, ctx: &RequestContext, request: &FetchRequest) -> Result<(FetchContext, Limits), ErrorCode> {
     let by_id = ctx.api_version >= 13;
     let key = |name: &str, id| if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
@@ -195,8 +191,7 @@ pub async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchCo
     if ctx.account.is_some() && limits.is_client {
         let throttle_ms = broker.quotas.settle_fetch(ctx, response_bytes(&results));
         if throttle_ms > 0 {
-            // The response is empty and the session does not change, so the client asks for the
-            // same records again.
+            // The session is unchanged, so the client fetches the same records again.
             return FetchResponse { session_id: context.session_id(), ..Default::default() };
         }
     }
@@ -214,7 +209,7 @@ pub async fn answer(broker: &Broker, ctx: &RequestContext, context: &mut FetchCo
     respond(broker, &image, ctx, session_id, results)
 }
 
-/// Leaves a partition out of the session's requests until it has more than this many wake-ups.
+/// Marks a partition idle in the session until its wake-up count exceeds `wake_ups`.
 pub fn rest(context: &FetchContext, wanted: &WantedPartition, partition: &Partition, limits: &Limits, wake_ups: u64) {
     let watch = match limits.follower {
         None => context.rest(wanted),
@@ -237,7 +232,7 @@ pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut F
     let mut waiting = None;
     // The waiter is registered with the partitions before this position.
     let mut registered = 0;
-    // A follower that was early has not shown yet how far it has come.
+    // Stays true while the follower's epoch is ahead, as its fetch offset is not yet recorded.
     let mut is_first = true;
     let mut is_hurried = false;
     loop {
@@ -248,8 +243,7 @@ pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut F
         }
         is_first = pass.is_early;
         let max_wait_ms = if pass.is_early { limits.max_wait_ms.min(EARLY_FOLLOWER_PATIENCE_MS) } else { limits.max_wait_ms };
-        // The results are not kept while the request waits, because thousands of requests may wait
-        // at once.
+        // Free the results before waiting, because thousands of requests may wait at once.
         drop(pass);
         let (waiter, begun, registrations) = waiting.get_or_insert_with(|| {
             let waiter = Waiter::new();
@@ -283,7 +277,7 @@ pub fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], lim
     if limits.follower.is_some() && !limits.is_privileged {
         return vec![Err(ErrorCode::TopicAuthorizationFailed); wanted.len()];
     }
-    // The partitions know a new topic a little earlier than clients.
+    // The replica manager's image has a new topic slightly before the published image.
     let image = if limits.follower.is_some() { broker.replicas.image() } else { broker.image() };
     let mut partitions: Vec<_> = wanted
         .iter()
@@ -302,8 +296,8 @@ pub fn find(broker: &Broker, access: Access<'_>, wanted: &[WantedPartition], lim
     partitions
 }
 
-/// Replaces the partitions of each topic that the client may not read by the error. This includes
-/// those that only its session names, so a revoked right ends with the next request.
+/// Sets an authorization error on the partitions that the client may not read. This includes cached
+/// session partitions, so a revoked permission takes effect with the next request.
 pub fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[WantedPartition], partitions: &mut [Found]) {
     let mut start = 0;
     for of_topic in wanted.chunk_by(|a, b| a.topic == b.topic) {
@@ -318,8 +312,7 @@ pub fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[Want
     }
 }
 
-/// Reads all partitions of the request once. If `is_first` is true, the offsets show how far a
-/// follower has come.
+/// Reads all partitions once. With `is_first`, also records a follower's fetch offsets.
 pub fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limits: &Limits, is_first: bool) -> Pass {
     let mut pass = Pass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, is_early: false, exhausted: Vec::new() };
     for (wanted, partition) in context.wanted.iter().zip(partitions) {
@@ -379,8 +372,7 @@ pub fn read(broker: &Broker, context: &FetchContext, partitions: &[Found], limit
                     partition_index: wanted.partition,
                     error_code: error.code(),
                     high_watermark: -1,
-                    // As in Kafka, the field is null for a partition that exists, and an empty list
-                    // for one that was not found.
+                    // As in Kafka: null for an existing partition, empty for an unknown one.
                     aborted_transactions: partition.is_err().then(Vec::new),
                     records: Some(Records::default()),
                     ..Default::default()
@@ -427,7 +419,7 @@ pub fn with_records(partition_index: i32, info: ReadInfo, bytes: &mut usize) -> 
     }
 }
 
-/// Returns whether the same read would return the same until the partition wakes its reader.
+/// Returns whether the reader has caught up, so that nothing changes until the next wake-up.
 pub fn is_exhausted(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolation) -> bool {
     match isolation {
         // A new high watermark does not wake followers, so it must have reached the end too.
@@ -437,7 +429,8 @@ pub fn is_exhausted(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolatio
     }
 }
 
-/// Withholds the records if the follower is not in sync and the limit for copies is exceeded (KIP-73).
+/// Withholds the records if the follower is not in sync and the replication quota is exceeded
+/// (KIP-73).
 /// Source: `ReplicaManager.shouldLeaderThrottle`.
 pub fn throttled(broker: &Broker, partition: &Partition, replica_id: i32, outcome: FetchOutcome) -> FetchOutcome {
     let host = broker.replicas.host();
@@ -472,7 +465,7 @@ pub fn topic_of<'a>(image: &'a MetadataImage, topic: &TopicKey) -> Option<&'a Ar
     }
 }
 
-/// Counts the bytes and the errors that each topic's readers get.
+/// Updates the per-topic metrics for fetched bytes and failed fetches.
 pub fn count(broker: &Broker, image: &MetadataImage, results: &[(TopicKey, PartitionData)]) {
     for of_topic in results.chunk_by(|a, b| a.0 == b.0) {
         let Some(topic) = topic_of(image, &of_topic[0].0) else { continue };
@@ -484,7 +477,7 @@ pub fn count(broker: &Broker, image: &MetadataImage, results: &[(TopicKey, Parti
     }
 }
 
-/// Counts the bytes that a follower gets.
+/// Counts the bytes sent to a follower.
 pub fn count_copied(broker: &Broker, follower: i32, results: &[(TopicKey, PartitionData)]) {
     for (topic, data) in results {
         let bytes = data.records.as_ref().map_or(0, Records::len);

@@ -44,7 +44,7 @@ type Found = Result<Option<TimestampAndOffset>, ErrorCode>;
 
 enum Listed {
     Now(Option<TimestampAndOffset>),
-    /// The answer may lie in the bucket.
+    /// The offset may be in remote storage, which needs an asynchronous search.
     Later(Search),
 }
 

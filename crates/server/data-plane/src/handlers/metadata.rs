@@ -121,8 +121,7 @@ fn alive_brokers(image: &MetadataImage, listener_name: &str) -> Vec<MetadataResp
 }
 
 fn describe(image: &MetadataImage, topic: &TopicImage, ctx: &RequestContext) -> MetadataResponseTopic {
-    // The vector gets its exact capacity, because a vector that grows by itself begins with room
-    // for more partitions than most topics have.
+    // Exact capacity, because a growing vector allocates more slots than most topics need.
     let mut partitions = Vec::with_capacity(topic.partition_count());
     partitions.extend(topic.partitions.iter().map(|(&index, partition)| describe_partition(image, index, partition, ctx)));
     MetadataResponseTopic {
@@ -148,8 +147,7 @@ fn describe_partition(
         Some(_) => ErrorCode::LeaderNotAvailable,
     };
     let offline = partition.offline_replicas(&image.cluster, |broker| !broker.fenced);
-    // Version 0 has no field for offline replicas, so the response omits them and reports an error
-    // instead.
+    // Version 0 cannot list offline replicas, so it omits them and reports an error.
     let shown = |replicas: &[i32]| match ctx.api_version {
         0 => replicas.iter().filter(|replica| !offline.contains(replica)).copied().collect(),
         _ => replicas.to_vec(),

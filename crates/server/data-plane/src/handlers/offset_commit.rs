@@ -1,8 +1,7 @@
 //! OffsetCommit, versions 2-10: a group stores how far it has read. Source:
 //! `KafkaApis.handleOffsetCommitRequest`.
 //!
-//! This handler refuses topics and partitions that do not exist, and passes the others to the group
-//! coordinator.
+//! Unknown topics and partitions are rejected here. The rest go to the group coordinator.
 //!
 //! - Up to version 4 a request has its own retention time.
 //! - From version 7 on, a request may come from a static member (KIP-345).
@@ -65,8 +64,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     OffsetCommitResponse { topics: results.into_iter().map(topic).collect(), ..Default::default() }
 }
 
-/// Returns the topic if it exists and the client may read it. `id` is `None` in versions that name
-/// topics.
+/// Returns the topic if it exists and is readable. `id` is `None` in versions without topic ids.
 pub(super) fn find<'a>(
     access: Access<'_>,
     image: &'a MetadataImage,

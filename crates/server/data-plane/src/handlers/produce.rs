@@ -52,7 +52,7 @@ use crate::schema_validation::topic::{Produced, Rejection, TRY_AGAIN};
 /// The client id that may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// Why the records of one partition were refused.
+/// Why the records of one partition were rejected.
 #[derive(Debug)]
 struct Refusal {
     code: ErrorCode,
@@ -63,7 +63,7 @@ struct Refusal {
     log_start_offset: i64,
     /// The cause for the broker's log, if the response does not carry it.
     cause: Option<String>,
-    /// Whether the log does not need it, because it is routine or was logged elsewhere.
+    /// Whether to skip logging, because the error is routine or was logged elsewhere.
     is_silent: bool,
 }
 
@@ -80,7 +80,7 @@ impl From<PartitionAppendError> for Refusal {
         match error {
             PartitionAppendError::Log(
                 AppendError::InvalidRecord { message, record_errors } | AppendError::InvalidTimestamp { message, record_errors },
-                // Kafka sends the text only if it also names records at fault.
+                // Kafka sends the message only together with per-record errors.
             ) => Refusal { message: (!record_errors.is_empty()).then_some(message), record_errors, cause, ..code.into() },
             _ => Refusal { cause, ..code.into() },
         }
@@ -110,8 +110,7 @@ impl Refusal {
     }
 }
 
-/// A partition that still waits for its replicas or for a sync: the place of its response, and the
-/// last offset that it waits for.
+/// A partition that awaits replication or fsync up to `last_offset`, and its response index.
 struct Pending {
     partition: Arc<Partition>,
     topic_at: usize,
@@ -156,8 +155,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     Answer::Response(ProduceResponse { responses, node_endpoints, ..Default::default() })
 }
 
-/// Returns the answer to a request with `acks=0`. If there was an error, closing the connection is
-/// the only way to tell the client.
+/// Returns the outcome for `acks=0`: no response, or closing the connection to signal an error.
 fn without_response(responses: &[TopicProduceResponse]) -> Answer<ProduceResponse> {
     let failed = responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)));
     let mut failed = failed.filter(|(_, partition)| partition.error_code != ErrorCode::None.code());
@@ -239,8 +237,7 @@ impl Transaction {
         Ok(Transaction { verify: transaction_verification::is_required(broker), verified, support: Some(support) })
     }
 
-    /// Returns what the log needs to know of the transaction when it appends to a partition, or why
-    /// the append is refused.
+    /// Returns the transaction state for an append to a partition, or why the append is rejected.
     fn of_partition(&self, topic: &str, partition: i32) -> Result<AppendTransaction, Refusal> {
         if self.support.is_none() {
             return Ok(AppendTransaction::default());
@@ -279,7 +276,7 @@ fn authorized_transactional_id<'a>(access: Access<'_>, request: &'a ProduceReque
     access.check(Write, Resource::transactional_id(id)).map(|()| id)
 }
 
-/// What the partitions of a request have in common.
+/// The request state shared by the appends to all its partitions.
 struct Shared<'a> {
     broker: &'a Broker,
     ctx: &'a RequestContext,
@@ -304,7 +301,8 @@ async fn append_topic(shared: &Shared<'_>, topic: TopicProduceData, topic_at: us
         refusal = broker.access(ctx).for_partitions(topic.partition_data.len()).check(Write, Resource::topic(&response.name)).err();
     }
     let is_counted = refusal.is_none() && image.topics.topic(&response.name).is_some();
-    // Differs: in Kafka a copy of all topics can write another cluster's deletions into the list of segments.
+    // Differs: in Kafka, mirroring all topics can write another cluster's segment deletions into
+    // the remote log metadata.
     let is_of_broker = || ctx.client_id.as_deref().is_some_and(|id| id.starts_with(CLIENT_ID_PREFIX));
     if (topic_name::is_internal(&response.name) || (broker.tiering.is_some() && is_own_topic(&response.name) && !is_of_broker()))
         && image.topics.topic(&response.name).is_some()
@@ -347,7 +345,6 @@ async fn append_topic(shared: &Shared<'_>, topic: TopicProduceData, topic_at: us
 /// The result of appending one partition's records.
 struct Appended {
     response: PartitionProduceResponse,
-    /// The number of records that were appended.
     records: usize,
     /// The partition, its leader epoch and the last offset, if the request must wait for them.
     wait_for: Option<(Arc<Partition>, i32, i64)>,
@@ -373,7 +370,7 @@ async fn append_partition(
     }
     let records = match data.records {
         Some(Records::Bytes(bytes)) => bytes,
-        // A request never contains a file. An absent field has no batches.
+        // Requests never hold file-backed records. A null field means no batches.
         Some(Records::File(_)) | None => Bytes::new(),
     };
     let batch = validate(ctx.api_version, &records)?;
@@ -513,8 +510,7 @@ async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending
     }
 }
 
-/// Tells clients that sent the request to the wrong broker which broker leads the partition.
-/// Returns the endpoints of these leaders.
+/// Adds the current leader to wrong-leader errors, and returns those leaders' endpoints.
 fn name_leaders(broker: &Broker, ctx: &RequestContext, responses: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
     if ctx.api_version < 10 {
         return Vec::new();

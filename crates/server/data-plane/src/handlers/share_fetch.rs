@@ -171,7 +171,7 @@ async fn fetch(
     fetched
 }
 
-/// After the first response of a session, a response has only the partitions with news.
+/// Selects the partitions for the response: after a session's first, only those with updates.
 fn select(
     broker: &Broker,
     key: &SessionKey,

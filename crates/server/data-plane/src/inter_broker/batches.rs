@@ -1,6 +1,5 @@
-//! Sends the calls of many requests to another broker together: those that come while one request
-//! is under way share the next. Sources: `TransactionMarkerChannelManager`,
-//! `AddPartitionsToTxnManager`.
+//! Batches calls to another broker: calls queued while a request is in flight share the next.
+//! Sources: `TransactionMarkerChannelManager`, `AddPartitionsToTxnManager`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -13,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::InterBroker;
 
-/// The limit of calls in one request.
+/// The maximum number of calls in one request.
 const MAX_CALLS: usize = 500;
 
 /// A call that can share its request with others.
@@ -21,8 +20,7 @@ pub(crate) trait BatchedCall: Send + Sync + Sized + 'static {
     type Request: Request;
     type Answer: Send + 'static;
 
-    /// Returns whether the response could not tell the two calls apart. They are sent one after the
-    /// other then.
+    /// Returns whether the calls need separate requests, as one response cannot distinguish them.
     fn conflicts_with(&self, other: &Self) -> bool;
 
     fn request(calls: &[Self]) -> Self::Request;
@@ -32,13 +30,13 @@ pub(crate) trait BatchedCall: Send + Sync + Sized + 'static {
 }
 
 type Waiting<C> = (C, oneshot::Sender<<C as BatchedCall>::Answer>);
-/// The calls of one request, and where their answers go.
+/// The calls of one request, and their result channels.
 type Batch<C> = (Vec<C>, Vec<oneshot::Sender<<C as BatchedCall>::Answer>>);
 
-/// The calls of one kind to all other brokers.
+/// Per-broker queues for one kind of batched call.
 pub(crate) struct Batches<C: BatchedCall> {
     brokers: Arc<InterBroker>,
-    /// The calls that wait for a request, by broker. An entry exists as long as a task sends them.
+    /// Queued calls by broker. An entry exists while a task is sending them.
     waiting: Mutex<BTreeMap<i32, Vec<Waiting<C>>>>,
 }
 
@@ -48,7 +46,6 @@ impl<C: BatchedCall> Batches<C> {
     }
 
     fn waiting(&self) -> MutexGuard<'_, BTreeMap<i32, Vec<Waiting<C>>>> {
-        // Each change is a single call, so the map stays consistent even after a panic.
         self.waiting.lock()
     }
 
@@ -75,7 +72,7 @@ impl<C: BatchedCall> Batches<C> {
         }
     }
 
-    /// Takes the next calls out of the queue, or ends it if there are none.
+    /// Dequeues the next batch, or removes the broker's queue if it is empty.
     fn next_batch(&self, broker: i32) -> Option<Batch<C>> {
         let mut waiting = self.waiting();
         let queue = std::mem::take(waiting.get_mut(&broker)?);

@@ -20,7 +20,6 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::InterBroker;
 
-/// The mock's broker id.
 pub const PEER: i32 = 2;
 
 pub struct Mock {

@@ -1,5 +1,4 @@
-//! Counts what the changes of partitions in the metadata show: the elections in which records were
-//! lost or might have been, and the replicas that leave or join an ISR. Sources:
+//! Counts unclean elections, ELR elections and ISR changes from metadata deltas. Sources:
 //! `ControllerMetricsChanges`, `TopicDelta`, `AlterPartitionListener`.
 //!
 //! Differs: Kafka's leader counts only the changes of an ISR that it has asked for. Here it also
@@ -12,7 +11,7 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{LeaderRecoveryState, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
 
-/// Counts elections from the start of the node on. It learns of them from the metadata.
+/// Election and ISR counters since the node started.
 #[derive(Debug, Default)]
 pub struct Elections {
     node_id: i32,
@@ -50,13 +49,13 @@ impl Publisher for Elections {
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         for (topic, changes) in delta.changed_topics() {
-            // A new partition has had no other leader.
+            // The first leader of a new partition does not count as an election.
             let Some(before) = delta.image().topics.topic_by_id(topic.id) else { continue };
             for &index in &changes.partitions {
                 let after = image.topics.partition(&topic.name, index);
                 let (Some(before), Some(after)) = (before.partition(index), after) else { continue };
                 if after.leader == self.node_id {
-                    // A replica that a reassignment has removed has not fallen behind.
+                    // A replica removed by a reassignment does not count as an ISR shrink.
                     let left = before.isr.iter().filter(|&id| !after.isr.contains(id) && after.replicas.contains(id)).count();
                     let joined = after.isr.iter().filter(|&id| !before.isr.contains(id)).count();
                     self.isr_shrinks.fetch_add(left as u64, Ordering::Relaxed);

@@ -1,5 +1,4 @@
-//! Metrics for operators: counters and histograms that the broker updates while it works, and an
-//! endpoint that shows them.
+//! The counters and histograms that the broker updates as it serves requests.
 //!
 //! The names are those that existing dashboards use for Kafka's metrics: the JMX name in lower
 //! case, joined by underscores, as the usual rules of Prometheus' JMX exporter write it.
@@ -9,19 +8,15 @@
 //! are served. Topics, partitions and groups also have the names that kafka_exporter gives them
 //! (`kafka_topic_partition_current_offset`, `kafka_consumergroup_lag`).
 //!
-//! - [`requests`] has the number of requests, the errors, the sizes and the latency histograms of
-//!   each API. It always counts, with a few relaxed atomic additions for each request.
-//! - [`topics`] has the records and bytes that pass through each topic. It always counts.
-//! - [`elections`] counts the elections and the changes of ISRs that the metadata shows.
-//! - [`scrape`] looks up everything else when a client asks for it: partitions, logs, groups, the
-//!   quorum and the process.
-//! - [`recent`] keeps the counters of earlier scrapes, to compute quantiles and rates of the last
-//!   minutes.
-//! - [`telemetry`] receives the metrics that clients push (KIP-714).
-//! - [`endpoint`] answers `/metrics` and the probes if `metrics.listener` is set, and [`readiness`]
-//!   decides about `/ready`. The HTTP server and the text formats are in [`ottla_service`].
+//! - [`requests`]: counts, errors, sizes and latencies per API, at a few relaxed atomic adds each.
+//! - [`topics`]: records and bytes per topic. Like `requests`, it is always on.
+//! - [`elections`]: elections and ISR changes.
+//! - [`recent`]: earlier scrapes, for quantiles and rates over the last minutes.
+//! - [`telemetry`]: the metrics that clients push (KIP-714).
 //!
-//! Invariant: a metric is true or absent. None is a constant.
+//! The HTTP endpoint and the gauges computed at scrape time are in `ottla-node`.
+//!
+//! Invariant: a metric is measured or omitted, never a placeholder constant.
 //! Invariant: a scrape never waits for replication, and for another node or the quorum's thread
 //! only briefly.
 //! Invariant: nothing here takes a lock that a request holds while it waits. Sources:
@@ -48,7 +43,6 @@ use recent::Recent;
 pub(crate) use requests::RequestMetrics;
 pub(crate) use topics::TopicMetrics;
 
-/// Everything that is counted while the broker works.
 #[derive(Debug, Default)]
 pub struct Metrics {
     pub requests: RequestMetrics,
@@ -59,7 +53,7 @@ pub struct Metrics {
     connections: Mutex<BTreeMap<Arc<str>, Arc<ListenerMetrics>>>,
 }
 
-/// What the last scrape has found out about the unread records of groups.
+/// Caches the last scrape's lookups of each group's next unread record.
 #[derive(Debug, Default)]
 pub struct NextRecordCache {
     /// By partition and committed offset.
@@ -69,7 +63,6 @@ pub struct NextRecordCache {
     pub denied_since: Option<tokio::time::Instant>,
 }
 
-/// Counts the connections of one listener.
 #[derive(Debug, Default)]
 pub(crate) struct ListenerMetrics {
     open: AtomicI64,
@@ -107,8 +100,7 @@ impl Metrics {
         Arc::clone(connections.entry(Arc::clone(name)).or_default())
     }
 
-    /// Returns each listener with the number of its open connections and the number of all
-    /// connections that it has ever had.
+    /// Returns (listener, open connections, connections created) for each listener.
     pub fn connections(&self) -> Vec<(Arc<str>, i64, u64)> {
         let connections = self.connections.lock();
         let read = |metrics: &ListenerMetrics| (metrics.open.load(Ordering::Relaxed), metrics.created.load(Ordering::Relaxed));

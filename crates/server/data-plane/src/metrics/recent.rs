@@ -14,8 +14,7 @@ use ottla_wire::common::histogram::Observations;
 
 use super::requests::ApiReading;
 
-/// The length of "the last minutes". Kafka's own histograms give about half of their weight to
-/// values from this period.
+/// The window for recent quantiles and rates. Kafka's histograms give it about half their weight.
 const WINDOW_MS: u64 = 5 * 60_000;
 const INTERVAL_MS: u64 = 60_000;
 
@@ -32,8 +31,7 @@ pub struct Readings {
 }
 
 impl Readings {
-    /// Returns the distribution of one of the durations of an API's requests, since `earlier` and
-    /// since the start.
+    /// Returns the distribution of one latency stage of an API, since `earlier` and since startup.
     pub fn durations(&self, earlier: &Readings, api: &ApiReading, of: fn(&ApiReading) -> &Observations) -> Distribution {
         let before = earlier.requests.iter().find(|before| before.name == api.name);
         let total = of(api).clone();

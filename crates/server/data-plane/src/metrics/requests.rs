@@ -18,7 +18,6 @@ use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
 /// Greater than any version of any API.
 const VERSIONS: usize = 24;
 
-/// The counters of one API.
 #[derive(Debug, Default)]
 struct ApiMetrics {
     requests: [AtomicU64; VERSIONS],
@@ -90,8 +89,7 @@ impl RequestMetrics {
         if kind == (Api::Fetch, true) { Some(&self.follower_fetches) } else { self.of(kind.0) }
     }
 
-    /// Counts a request of `bytes` that was handled in `elapsed`. `waited` is the part of that time
-    /// in which it waited for something else.
+    /// Records a request of `bytes` that took `elapsed`, of which `waited` was spent waiting.
     pub(crate) fn handled(&self, kind: Kind, version: i16, bytes: usize, elapsed: Duration, waited: Duration) {
         let Some(api) = self.of_kind(kind) else { return };
         if let Some(count) = usize::try_from(version).ok().and_then(|version| api.requests.get(version)) {
@@ -127,8 +125,7 @@ impl RequestMetrics {
         self.of(key).map_or(0, |api| api.waiting.load(Ordering::Relaxed))
     }
 
-    /// Counts the error codes of a response, which `each` visits. Thousands of them may be NONE, so
-    /// these are added together.
+    /// Counts the error codes that `each` visits. NONE, which may repeat often, is added in bulk.
     pub(crate) fn answered(&self, key: Api, each: impl FnOnce(&mut dyn FnMut(i16))) {
         let Some(api) = self.of(key) else { return };
         let mut successes = 0;
@@ -178,8 +175,7 @@ fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiReading {
         all
     };
     let of_version = |version: usize| (version, parts.iter().map(|part| part.requests[version].load(Ordering::Relaxed)).sum::<u64>());
-    // Most requests neither wait nor are throttled, and those durations are then not recorded. They
-    // count as 0 here.
+    // Zero wait and throttle times, the usual case, are not recorded. They count as 0 here.
     let (local, send) = (durations(|api| &api.local), durations(|api| &api.send));
     ApiReading {
         name,

@@ -1,5 +1,4 @@
-//! Receives the metrics that clients send about themselves (KIP-714), and decides which client must
-//! send which metrics.
+//! Client telemetry (KIP-714): matches clients to subscriptions, and receives their metrics.
 //!
 //! A subscription is a set of configs of the type CLIENT_METRICS. It has prefixes of metric names,
 //! an interval, and patterns that a client must match. A client gets the metrics of all
@@ -35,14 +34,12 @@ use tracing::{debug, warn};
 
 /// The interval if no subscription sets `interval.ms`.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;
-/// Means all metrics.
 const ALL_METRICS: &str = "*";
 /// The largest number of clients that are remembered.
 const MAX_INSTANCES: usize = 16_384;
 /// The shortest time for which a client is remembered.
 const MIN_EXPIRY_MS: i64 = 60_000;
-/// The accepted compression types, the best first: zstd, lz4, gzip, snappy. Uncompressed data (0)
-/// is accepted too.
+/// The accepted compression types by preference: zstd, lz4, gzip, snappy. None (0) also works.
 const COMPRESSION_TYPES: [i8; 4] = [4, 3, 1, 2];
 
 /// Counts what clients have pushed since the start.
@@ -154,8 +151,7 @@ impl Instance {
         }
     }
 
-    /// Returns whether the client may ask now. After an earlier request it must wait until its next
-    /// push is due.
+    /// Returns whether the client may request subscriptions now: at most once per push interval.
     fn may_get(&mut self, now_ms: i64) -> bool {
         let last = self.last_get_ms.max(self.last_push_ms);
         let may = last.is_none_or(|last| now_ms - last >= i64::from(self.interval_ms));
@@ -194,7 +190,7 @@ struct State {
     instances: HashMap<Uuid, Instance>,
 }
 
-/// The node's part in client telemetry.
+/// Manages client metrics subscriptions and pushes (KIP-714).
 pub struct Telemetry {
     clock: Arc<dyn Clock>,
     /// `telemetry.max.bytes`.
@@ -217,12 +213,10 @@ impl Telemetry {
         }
     }
 
-    /// Returns the counters of what clients have pushed.
     pub fn counters(&self) -> &TelemetryCounters {
         &self.counters
     }
 
-    /// Returns the number of clients that are remembered.
     pub fn instance_count(&self) -> usize {
         self.state.lock().instances.len()
     }
@@ -236,7 +230,6 @@ impl Telemetry {
         i64::try_from(self.clock.monotonic_ms()).unwrap_or(i64::MAX)
     }
 
-    /// Answers GetTelemetrySubscriptions.
     pub fn subscriptions(&self, ctx: &RequestContext, request: &GetTelemetrySubscriptionsRequest) -> GetTelemetrySubscriptionsResponse {
         let now_ms = self.now_ms();
         let id = match request.client_instance_id {
@@ -264,7 +257,6 @@ impl Telemetry {
         }
     }
 
-    /// Answers PushTelemetry.
     pub fn push(&self, ctx: &RequestContext, request: &PushTelemetryRequest) -> PushTelemetryResponse {
         let code = match self.accept(ctx, request) {
             Ok(()) => ErrorCode::None,

@@ -9,14 +9,12 @@ use ottla_wire::internal::sync::RwLock;
 
 macro_rules! counters {
     ($($name:ident: $metric:literal, $help:literal;)*) => {
-        /// The counters of one topic.
         #[derive(Debug, Default)]
         pub(crate) struct TopicCounters {
             $(#[doc = $help] pub(crate) $name: AtomicU64,)*
         }
 
-        /// The name of each counter's metric, as in `kafka_server_brokertopicmetrics_…`, and what
-        /// it counts.
+        /// Each counter's name after `kafka_server_brokertopicmetrics_`, and its help text.
         pub const METRICS: &[(&str, &str)] = &[$(($metric, $help)),*];
 
         impl TopicCounters {
@@ -75,7 +73,6 @@ fn add(counter: &AtomicU64, by: usize) {
     counter.fetch_add(by as u64, Ordering::Relaxed);
 }
 
-/// The counters of all topics.
 #[derive(Debug, Default)]
 pub struct TopicMetrics {
     by_topic: RwLock<HashMap<String, Arc<TopicCounters>>>,
@@ -84,8 +81,7 @@ pub struct TopicMetrics {
 }
 
 impl TopicMetrics {
-    /// Returns a topic's counters. The caller should call this rarely, because it takes a lock, and
-    /// only for topics that exist.
+    /// Returns a topic's counters. Takes a lock, so call it rarely, and only for existing topics.
     pub(crate) fn of(&self, topic: &str) -> Arc<TopicCounters> {
         if let Some(found) = self.by_topic.read().get(topic) {
             return Arc::clone(found);

@@ -29,8 +29,7 @@ use crate::context::{Node, Role};
 use crate::dispatch::{self, DispatchError, Handled};
 use crate::reply::Reply;
 
-/// Removes what the rest of the broker remembers of a connection when it ends, even if its task is
-/// aborted or panics.
+/// Clears the broker's per-connection state on drop, even if the task is aborted or panics.
 struct Ended {
     role: Role,
     peer: Peer,
@@ -53,8 +52,7 @@ impl Drop for Ended {
 
 /// Serves `stream` until the client or the node ends the connection, and then drops `held`.
 ///
-/// The function is not `async`, because the future of an `async` function would store the arguments
-/// twice, and there may be ten thousand of these futures.
+/// Not an `async fn`, whose future would store the arguments twice for each connection.
 pub fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send + 'static) -> impl Future<Output = ()> + Send {
     let mut socket = Socket::new(Transport::Plain(stream), role.node());
     let mut shutdown = role.shutdown_signal();
@@ -70,7 +68,7 @@ pub fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send + 'stati
     }
 }
 
-/// As [`serve`], for a client that must pass `gate` first.
+/// As [`serve`], after the TLS handshake and SASL authentication that the listener requires.
 pub(crate) async fn serve_secured(role: Role, gate: Arc<Gate>, stream: TcpStream, mut peer: Peer, held: impl Send + 'static) {
     let mut shutdown = role.shutdown_signal();
     let serving = async move {
@@ -117,8 +115,7 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut sessi
         peer.connection.used(arrived);
         let api_key = api_key(&frame);
         let (socket, session) = (&mut *socket, session.as_deref_mut());
-        // The future is boxed because it is larger than the rest of a connection's state, and most of
-        // the time a connection only waits for a request.
+        // Boxed, so that an idle connection does not hold this large future.
         let answered = Box::pin(async move {
             let mut work = pin!(dispatch::handle(role, peer, frame));
             let outcome = pipeline::run_until(work.as_mut(), peer).await;
@@ -135,8 +132,7 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut sessi
     }
 }
 
-/// Sends the reply to a request. Returns the throttle time in milliseconds, or `None` if the
-/// connection must end.
+/// Sends a reply. Returns the throttle time in milliseconds, or `None` to close the connection.
 async fn respond(
     node: &Node,
     socket: &mut Socket,
@@ -173,13 +169,12 @@ async fn respond(
 
 fn turn_away(node: &Node, peer: &Peer, failure: Failure) {
     match failure {
-        Failure::Left => debug!(address = %peer.address, "the client has left without a login"),
+        Failure::Left => debug!(address = %peer.address, "the client disconnected before authenticating"),
         Failure::Refused { reason, .. } => complain(node, &peer.address, &format_args!("listener {}: {reason}", peer.listener_name)),
     }
 }
 
-/// Warns that a client sends invalid data. If this happens often, only some of the warnings reach
-/// the log.
+/// Logs a rate-limited warning that a client sent invalid data.
 fn complain(node: &Node, address: &SocketAddr, error: &dyn std::fmt::Display) {
     match node.complaints.admit(node.clock.monotonic_ms()) {
         Some(0) => warn!("closing the connection from {address}: {error}"),

@@ -1,8 +1,9 @@
-//! Ends the connections of followers from outside their tasks, when a disk stalls.
+//! Closes follower connections from outside their tasks when a disk stalls.
 //!
-//! A follower asks for the partitions of all disks in one request. If that is stuck in one of them, the
-//! follower would copy nothing for `replica.socket.timeout.ms`, and leave the ISRs on the sound disks
-//! too. Over a new connection it gets errors for the stalled disk, and records from the others.
+//! A follower asks for the partitions of all disks in one request. If that is stuck in one of them,
+//! the follower would copy nothing for `replica.socket.timeout.ms`, and leave the ISRs on the
+//! healthy disks too. Over a new connection it gets errors for the stalled disk, and records from
+//! the others.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Weak};
@@ -19,7 +20,7 @@ pub struct FollowerConnections(Mutex<Vec<Weak<OwnedFd>>>);
 pub(super) enum Handle {
     #[default]
     None,
-    /// Taken before TLS hides the socket, and kept until a request shows who the client is.
+    /// Duplicated before TLS wraps the socket, and kept until a request identifies the client.
     Spare(OwnedFd),
     /// The client is a follower. It is listed until this is dropped.
     Listed { _socket: Option<Arc<OwnedFd>> },

@@ -1,5 +1,5 @@
-//! Leads a new connection through the gate of its listener: first the TLS handshake, then the
-//! login. Sources: `KafkaChannel.prepare`, `Selector.maybeDelayCloseOnAuthenticationFailure`.
+//! Authenticates a new connection: first the TLS handshake, then SASL. Sources:
+//! `KafkaChannel.prepare`, `Selector.maybeDelayCloseOnAuthenticationFailure`.
 //!
 //! Invariant: all of this runs in the connection's own task and each step has a time limit, so a
 //! slow or silent client delays nobody else.
@@ -20,7 +20,7 @@ use crate::context::Role;
 /// The first byte of a TLS handshake.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// Sets the principal of `peer`. Returns the socket, and the session if it has an end.
+/// Sets the principal of `peer`. Returns the socket, and the SASL session if it expires.
 pub(super) async fn authenticate(
     role: &Role,
     gate: &Arc<Gate>,

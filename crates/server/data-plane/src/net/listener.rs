@@ -26,12 +26,10 @@ use crate::context::{Node, Role};
 use crate::quota::Quotas;
 use crate::quota::connections::{Admission, ConnectionLimits, Connections};
 
-/// How long to wait after the kernel has refused a connection, most often because file descriptors
-/// have run out.
+/// The backoff after `accept` fails, usually for lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// How often a listener that has reached its limit checks the limit again if no connection ends,
-/// because the configs may have changed.
+/// How often a full listener rechecks its connection limit, which is a dynamic config.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Counts the connections of all listeners and applies the limits.
@@ -72,8 +70,7 @@ impl Admissions {
     }
 }
 
-/// Closes the connections that exceed `max.connections`, which may have been lowered, until the
-/// node shuts down.
+/// Closes connections above `max.connections`, which may be lowered, until the node shuts down.
 pub async fn close_excess(node: Arc<Node>, admissions: Arc<Admissions>) {
     let mut shutdown = node.quorum_ended.subscribe();
     while tokio::time::timeout(ROOM_INTERVAL, stopped(&mut shutdown)).await.is_err() {
@@ -174,13 +171,12 @@ pub async fn stopped(shutdown: &mut watch::Receiver<bool>) {
     let _ = shutdown.wait_for(is_stopping).await;
 }
 
-/// Waits until the limits allow one more connection, and returns the next one. Returns `None` after
-/// an error and a pause.
+/// Accepts the next connection once the limits allow it. On error, backs off and returns `None`.
 async fn next(listener: &TcpListener, name: &str, admissions: &Admissions) -> Option<(TcpStream, SocketAddr)> {
     admissions.room(name).await;
     match listener.accept().await {
         Ok((stream, address)) if ottla_log::storage::fs::is_reserved(&stream) => {
-            // A log that cannot open a file takes its directory offline.
+            // Keep descriptors for the logs: a failed open takes a directory offline.
             warn!("closing the connection from {address}: the last file descriptors are kept for the logs; raise the limit (ulimit -n)");
             if !ottla_log::storage::fs::close_idle_files() {
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
@@ -188,8 +184,7 @@ async fn next(listener: &TcpListener, name: &str, admissions: &Admissions) -> Op
             None
         }
         Ok((stream, address)) => {
-            // Without this, the kernel may hold a response back until the client acknowledges the
-            // previous one.
+            // Disable Nagle's algorithm, which may delay responses.
             let _ = stream.set_nodelay(true);
             Some((stream, address))
         }
@@ -212,7 +207,7 @@ async fn admit(admissions: &Arc<Admissions>, name: &Arc<str>, ip: IpAddr) -> Res
         let admission = admissions.connections().admit(name, ip, admissions.quotas.now_ms());
         match admission {
             Admission::Admitted => return Ok(Place { admissions: Arc::clone(admissions), listener: Arc::clone(name), ip }),
-            // Another listener has taken the last place.
+            // Another listener took the last connection slot.
             Admission::Full => admissions.room(name).await,
             refusal => return Err(refusal),
         }

@@ -1,5 +1,5 @@
-//! The SASL login of a connection, and its renewal before the session ends. Sources:
-//! `SaslServerAuthenticator`, `KafkaChannel.maybeBeginServerReauthentication`; KIP-152, KIP-368.
+//! SASL authentication and re-authentication of a connection. Sources: `SaslServerAuthenticator`,
+//! `KafkaChannel.maybeBeginServerReauthentication`; KIP-152, KIP-368.
 //!
 //! Invariants: during a login, no request but ApiVersions reaches a handler. The principal of a
 //! connection never changes. A refused client learns no more than from Kafka; the log has the reason.
@@ -31,17 +31,17 @@ use crate::reply::Reply;
 
 /// A client that looks for a common version may ask several times.
 const MAX_API_VERSIONS: usize = 8;
-/// A connection may not log in again more often than this.
+/// The minimum interval between re-authentications of a connection.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest name of a mechanism (RFC 4422).
 const MECHANISM_CHARS: usize = 20;
 
-/// Why a connection does not get through its gate.
+/// Why a connection failed its TLS handshake or SASL authentication.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// The client has gone by itself.
+    /// The client disconnected.
     Left,
-    /// The log gets the reason, and the client the response.
+    /// `reason` is logged, and `response` is sent to the client.
     Refused { reason: String, response: Option<Frame> },
 }
 
@@ -57,17 +57,17 @@ impl Failure {
     }
 }
 
-/// A login that ends.
+/// A SASL session that expires unless the client re-authenticates.
 pub(super) struct Session {
     gate: Arc<Gate>,
     mechanism: &'static str,
-    /// `None` after a renewal that never ends.
+    /// `None` if the last re-authentication set no expiry.
     ends_at: Option<Instant>,
     renewed_at: Option<Instant>,
 }
 
 impl Session {
-    /// Returns the request if a handler is to answer it, or `None` if it has begun a renewal.
+    /// Returns the request for dispatch, or `None` if it started a re-authentication.
     pub(super) async fn admit(&mut self, role: &Role, socket: &mut Socket, peer: &Peer, request: Bytes) -> Result<Option<Bytes>, Failure> {
         let Some(ends_at) = self.ends_at else { return Ok(Some(request)) };
         let now = Instant::now();
@@ -90,7 +90,7 @@ pub(super) struct Login<'a> {
     gate: &'a Arc<Gate>,
     socket: &'a mut Socket,
     peer: &'a Peer,
-    /// Empty until the client has chosen one.
+    /// Empty until the client has chosen a mechanism.
     mechanism: &'static str,
     /// The mechanism of the session that this login renews.
     renews: Option<&'static str>,
@@ -127,7 +127,7 @@ impl<'a> Login<'a> {
         Ok(self.conclude(result, Outcome::Reauthenticated, Outcome::RefusedAgain).await?.1)
     }
 
-    /// Counts the result. A refusal is delayed, which slows down the guessing of passwords.
+    /// Records the result in the metrics, and delays a failure to slow down password guessing.
     async fn conclude(&mut self, mut result: Result<LoggedIn, Failure>, accepted: Outcome, refused: Outcome) -> Result<LoggedIn, Failure> {
         match &mut result {
             Ok(_) => self.gate.count(accepted, self.mechanism),
@@ -143,7 +143,7 @@ impl<'a> Login<'a> {
         result
     }
 
-    /// Returns the first request of another API.
+    /// Serves ApiVersions requests, and returns the first request of another API.
     async fn answer_api_versions(&mut self, mut request: Bytes) -> Result<Bytes, Failure> {
         for _ in 0..MAX_API_VERSIONS {
             if api_key(&request) != Some(Api::ApiVersions) {
@@ -176,7 +176,7 @@ impl<'a> Login<'a> {
                     let lifetime_ms =
                         self.gate.session_lifetime_ms(self.mechanism, login.expires_at_ms.map(|at| at.saturating_sub(now_ms)));
                     let ends_at = lifetime_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms.unsigned_abs())));
-                    // GSSAPI ends with a message of the client, who would take more for a response.
+                    // The client sends the last GSSAPI token, and expects no reply.
                     if !(is_bare && self.mechanism == "GSSAPI") {
                         self.write(framing.reply(reply, lifetime_ms.unwrap_or(0))?).await?;
                     }
@@ -270,7 +270,7 @@ impl<'a> Login<'a> {
     }
 }
 
-/// How a message of the mechanism came, and how its reply goes back.
+/// How a SASL token and its reply are framed.
 enum Framing {
     /// With only its length in front, after version 0 of SaslHandshake.
     Bare,
@@ -292,7 +292,7 @@ impl Framing {
         }
     }
 
-    /// A bare message has no way to report an error.
+    /// Returns the error response, or `None` for raw tokens, which cannot carry an error.
     fn refusal(&self, text: String) -> Option<Frame> {
         let Framing::Request(header) = self else { return None };
         let error_code = ErrorCode::SaslAuthenticationFailed.code();

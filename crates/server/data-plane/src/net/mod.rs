@@ -1,9 +1,8 @@
 //! Turns the bytes that arrive at a node's ports into whole requests, and sends the responses.
 //!
-//! [`endpoints`] opens the ports, [`acceptors`] opens and closes them when the configs change,
-//! [`listener`] accepts connections within their limits, [`connection`] serves one connection, and
-//! [`socket`] reads its requests and has [`sending`] write its responses. On a secured listener,
-//! [`handshake`] and [`login`] come before the first request.
+//! [`listener`] accepts connections, [`connection`] serves one, [`socket`] reads its requests and
+//! [`sending`] writes its responses. On a secured listener, [`handshake`] and [`login`] run first.
+//! Ports are opened and closed by `ottla-node`.
 
 pub mod connection;
 pub mod follower_connections;

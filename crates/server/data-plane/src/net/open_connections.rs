@@ -32,8 +32,7 @@ struct Entry {
 }
 
 impl OpenConnections {
-    /// Adds a connection that `task` serves. The caller need not remove it: the entry has no effect
-    /// after the connection has ended.
+    /// Adds a connection that `task` serves. Entries of closed connections need no removal.
     pub(crate) fn add(&self, listener: &Arc<str>, connection: &Arc<ConnectionFacts>, task: AbortHandle) {
         connection.begin(Instant::now(), task);
         let mut entries = self.entries.lock();
@@ -44,8 +43,7 @@ impl OpenConnections {
         entries.all.push(Entry { listener: Arc::clone(listener), connection: Arc::downgrade(connection) });
     }
 
-    /// Closes the `count` connections that have been unused for the longest time, but only those of
-    /// listeners for which `may_close` returns true.
+    /// Closes the `count` least recently used connections of listeners that pass `may_close`.
     pub(crate) fn close_least_recently_used(&self, count: usize, may_close: impl Fn(&str) -> bool) {
         let entries = self.entries.lock();
         let open = entries.all.iter().filter(|entry| may_close(&entry.listener)).filter_map(|entry| entry.connection.upgrade());

@@ -19,7 +19,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// Memory is counted in pieces of this many bytes.
 const PIECE_BYTES: usize = 1024;
 
-/// The memory for large requests.
 #[derive(Clone, Debug)]
 pub struct RequestMemory {
     free: Arc<Semaphore>,
@@ -56,8 +55,7 @@ impl RequestMemory {
         RequestMemory { free: Arc::new(Semaphore::new(pieces as usize)), pieces }
     }
 
-    /// Waits until there is memory for a request of this many bytes. A request that is larger than
-    /// the limit reserves all the memory.
+    /// Waits to reserve `bytes`. A request above the limit reserves the whole pool.
     pub(crate) async fn reserve(&self, bytes: usize) -> Option<Reserved> {
         let pieces = u32::try_from(bytes.div_ceil(PIECE_BYTES)).unwrap_or(u32::MAX).min(self.pieces);
         // This fails only if the semaphore is closed, and it never is.

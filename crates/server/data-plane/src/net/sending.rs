@@ -22,9 +22,9 @@ use tokio::time::timeout;
 /// A file region up to this size is copied into the bytes around it, because that is cheaper than
 /// the two additional system calls for sending it from the file.
 const SMALL_REGION_BYTES: usize = 16 * 1024;
-/// The number of bytes of file regions that are copied in one response.
+/// The maximum bytes of file regions copied for one response.
 const COPIED_REGIONS_BYTES: usize = 128 * 1024;
-/// The number of pieces that one system call writes.
+/// The maximum number of buffers in one vectored write.
 const MAX_IO_SLICES: usize = 64;
 /// Keeps the bytes for TLS away from the start of a page. rustls copies them behind a header of five
 /// bytes, and some AMD processors copy 25 times slower if the target's offset in its page is just
@@ -56,7 +56,7 @@ pub(super) async fn send_encrypted(stream: &mut TlsStream, frame: Frame, idle: D
     timeout(idle, stream.flush()).await?
 }
 
-/// A socket without TLS, and how long it may refuse bytes.
+/// A plaintext socket with its write timeout.
 pub(super) struct PlainSender<'a> {
     pub(super) stream: &'a TcpStream,
     pub(super) idle: Duration,
@@ -145,8 +145,7 @@ impl PlainSender<'_> {
         Ok(())
     }
 
-    /// Copies a file region to the socket in pieces, for systems whose kernel cannot send files
-    /// itself.
+    /// Copies a file region to the socket in chunks, on systems without `sendfile`.
     async fn copy_file(&self, slice: &FileSlice, mut position: u64, mut left: usize) -> io::Result<()> {
         while left > 0 {
             let piece = left.min(BULK_BYTES);
@@ -184,7 +183,7 @@ fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<(
     })
 }
 
-/// Passes an error on. After an I/O error the reader's next fetch is verified, which finds a bad block.
+/// Propagates a read error. After an I/O error the next fetch is verified, to find a bad block.
 fn read_failed(error: io::Error) -> io::Error {
     if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) {
         ottla_log::internal::damage::distrust_fresh_bytes();

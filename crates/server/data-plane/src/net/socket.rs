@@ -1,5 +1,4 @@
-//! Reads requests from a socket and writes responses to it. Both are frames that begin with their
-//! length.
+//! Reads and writes length-prefixed request and response frames on a socket.
 //!
 //! Invariants:
 //! - The length that a frame claims is first compared with `socket.request.max.bytes`. The memory
@@ -31,10 +30,9 @@ use crate::context::Node;
 /// The number of bytes of a request that are read before it gets memory of its own. Most requests
 /// are smaller than this, also one with a producer's default batch.
 const FIRST_READ_BYTES: usize = 20 * 1024;
-/// The same if requests have a limit for their memory, which does not count these bytes.
+/// The size of the first read if `queued.max.request.bytes` is set. It is exempt from that limit.
 const UNRESERVED_BYTES: usize = 4 * 1024;
-/// The buffer for a request first grows to this many bytes, and later to at most twice the bytes
-/// that have arrived.
+/// A request buffer first grows to this size, then to at most twice the bytes received.
 const READ_AHEAD_BYTES: usize = 256 * 1024;
 
 thread_local! {
@@ -62,7 +60,7 @@ pub(crate) struct Socket {
     stream: Transport,
     buffer: BytesMut,
     max_request_bytes: i32,
-    /// `None` if all requests together have no limit.
+    /// `None` if `queued.max.request.bytes` sets no limit.
     memory: Option<RequestMemory>,
     /// Limits the wait for the next byte, in both directions.
     idle: Duration,
@@ -89,8 +87,7 @@ impl Socket {
         }
     }
 
-    /// Returns the next frame without its length, or `None` if the client has closed the connection
-    /// between two frames.
+    /// Returns the next frame without its length prefix, or `None` on EOF between frames.
     pub(crate) fn read_frame(&mut self) -> impl Future<Output = Result<Option<Bytes>, ReadError>> {
         self.read_up_to(self.max_request_bytes, true)
     }
@@ -135,15 +132,13 @@ impl Socket {
         };
         while self.buffer.len() < end {
             let missing = end - self.buffer.len();
-            // A client may send fewer bytes than it claims. This costs little, because memory that
-            // is allocated but never written costs nothing.
+            // Overallocating is cheap: memory that is never written is not resident.
             let ahead = self.buffer.len().max(READ_AHEAD_BYTES);
             if self.read_more(missing.min(ahead)).await? == 0 {
                 return Err(ReadError::Torn { arrived: self.buffer.len(), expected: end });
             }
         }
-        // If nothing follows the request, it takes the whole buffer, so that a waiting connection
-        // holds none.
+        // If nothing follows, take the whole buffer, so that an idle connection holds none.
         let mut frame = if self.buffer.len() == end { std::mem::take(&mut self.buffer) } else { self.buffer.split_to(end) };
         frame.advance(4);
         let frame = frame.freeze();
@@ -175,8 +170,7 @@ impl Socket {
         unless_idle(&mut self.alarm, self.idle, self.stream.read_buf(&mut self.buffer)).await
     }
 
-    /// Writes all of `frame`. If the client accepts no bytes for as long as a connection may be
-    /// idle, the function returns an error.
+    /// Writes all of `frame`. Fails if the client accepts no bytes within the idle timeout.
     pub(crate) async fn write_frame(&mut self, frame: Frame) -> io::Result<()> {
         match &mut self.stream {
             Transport::Plain(stream) => PlainSender { stream, idle: self.idle }.send(frame).await,
@@ -184,8 +178,7 @@ impl Socket {
         }
     }
 
-    /// Lets the node end the connection of a follower when one of several disks stalls. Called for each
-    /// request.
+    /// Registers a follower's socket, to be closed if one of several disks stalls.
     #[inline]
     pub(super) fn note_client(&mut self, node: &Node, is_follower: bool, api_key: Option<Api>) {
         match (&self.handle, is_follower) {
@@ -211,7 +204,7 @@ pub(super) fn api_key(frame: &Bytes) -> Option<Api> {
     Api::from_code(i16::from_be_bytes(*code))
 }
 
-/// Returns an error if nothing arrives for as long as a connection may be idle.
+/// Awaits `read`, and fails after the idle timeout.
 async fn unless_idle(
     alarm: &mut Pin<Box<Sleep>>,
     idle: Duration,
@@ -231,8 +224,7 @@ async fn unless_idle(
     }
 }
 
-/// Recognises the protocol of a client that does not speak Kafka's, by the first four bytes that it
-/// sent.
+/// Recognises a non-Kafka protocol by the first four bytes from the client.
 fn foreign_protocol(prefix: [u8; 4]) -> Option<&'static str> {
     match &prefix {
         b"GET " | b"POST" | b"PUT " | b"HEAD" | b"OPTI" | b"DELE" | b"PATC" | b"CONN" | b"PRI " => {

@@ -1,5 +1,4 @@
-//! The quotas of users and client ids. Decides which quota applies to a client, and counts how much
-//! of it is used.
+//! Resolves which user or client-id quota applies to a client, and tracks its usage.
 //!
 //! The most specific quota applies, in this order: user and client id; user and any client id;
 //! user; any user and client id; any user and any client id; any user; client id; any client id. If
@@ -27,7 +26,7 @@ enum Name {
 /// The user and the client id to which a quota applies.
 type Entity = (Name, Name);
 
-/// Those who share a quota: a user, a client id, or both. The part that does not matter is empty.
+/// The (user, client id) key under which usage is tracked. An unused part is empty.
 type Sharer = (String, String);
 
 /// The levels at which quotas are set.
@@ -57,8 +56,7 @@ impl ClientQuotas {
         ClientQuotas { windows, limits: HashMap::new(), levels: 0, usage: HashMap::new(), sweep_at: CLIENTS_BEFORE_SWEEP }
     }
 
-    /// Applies the quotas named `key`. Earlier usage still counts. Returns whether there are any
-    /// such quotas.
+    /// Loads the quotas named `key`, keeping recorded usage. Returns whether any exist.
     pub(super) fn update(&mut self, image: &ClientQuotasImage, key: &str) -> bool {
         self.limits.clear();
         self.levels = 0;
@@ -83,7 +81,7 @@ impl ClientQuotas {
         self.levels != 0
     }
 
-    /// Returns with whom a client shares its quota.
+    /// Returns the key under which a client's usage is tracked.
     fn sharer(&self, user: &str, client_id: &str) -> Sharer {
         let both = || (user.to_owned(), client_id.to_owned());
         let by_user = || (user.to_owned(), String::new());
@@ -146,7 +144,7 @@ impl ClientQuotas {
         to_u32(usage.rate.throttle_ms(windows, limit, now_ms).min(at_most_ms))
     }
 
-    /// Takes back usage that was counted at this moment.
+    /// Reverts usage that was recorded at `now_ms`.
     pub(super) fn unrecord(&mut self, user: &str, client_id: &str, amount: f64, now_ms: i64) {
         let windows = self.windows;
         if let Some((_, usage)) = self.usage(user, client_id, now_ms) {
@@ -154,8 +152,7 @@ impl ClientQuotas {
         }
     }
 
-    /// Returns the largest amount that a client can use at once without necessarily being
-    /// throttled.
+    /// Returns the largest amount that a client can use at once without being sure to be throttled.
     pub(super) fn burst(&mut self, user: &str, client_id: &str) -> Option<f64> {
         let limit = self.limit_of(&self.sharer(user, client_id))?;
         Some(self.windows.burst(limit))
@@ -277,8 +274,7 @@ mod tests {
     fn a_strict_quota_takes_nothing_while_it_is_overdrawn() {
         let mut quotas = quotas(&[(&[(USER, None)], 10.0)]);
         assert_eq!(quotas.take("A", "1", 200.0, true, 0), (true, 0));
-        // 11 windows of 10 tokens each are 110 tokens. 110 - 200 = -90, which takes nine seconds to
-        // refill.
+        // 11 windows of 10 tokens hold 110. The deficit of 90 takes nine seconds to refill.
         assert_eq!(quotas.take("A", "1", 1.0, true, 0), (false, 9000));
         assert_eq!(quotas.take("A", "1", 1.0, false, 0), (true, 9100));
         assert_eq!(quotas.take("A", "1", 1.0, true, 9100), (true, 0));

@@ -1,5 +1,4 @@
-//! Limits the number of connections, and the rate of new ones: for the whole broker, for a
-//! listener, and for one address.
+//! Limits the number and creation rate of connections per broker, listener and IP address.
 //!
 //! A listener that has reached its limit or exceeds its rate leaves new connections in the kernel's
 //! queue for a while. If an address exceeds its rate, its new connection is closed after the time
@@ -84,7 +83,7 @@ impl ConnectionLimits {
     }
 }
 
-/// Returns the limits of single addresses. A host of a dynamic config may have no address.
+/// Returns the per-IP limit overrides. A host name in a dynamic config may fail to resolve.
 fn overrides(config: &BrokerConfig) -> HashMap<IpAddr, usize> {
     connection_overrides(config).into_iter().filter_map(|limit| limit.inspect_err(|error| tracing::error!("{error}")).ok()).collect()
 }
@@ -92,7 +91,7 @@ fn overrides(config: &BrokerConfig) -> HashMap<IpAddr, usize> {
 /// Returns the address for a name in a quota.
 fn resolve(host: &str) -> Option<IpAddr> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    // Only a name needs a request to the network, and this happens only when the configs change.
+    // Only host names need a DNS lookup, and only when the configs change.
     host.parse().ok().or_else(|| Some((host, 0).to_socket_addrs().ok()?.next()?.ip())).map(|ip: IpAddr| ip.to_canonical())
 }
 
@@ -162,14 +161,12 @@ impl Connections {
         room && (self.limits.is_protected(listener) || self.total < self.limits.total)
     }
 
-    /// Returns by how many connections the limit of the whole broker is exceeded, and the listener
-    /// whose connections must not be closed for it.
+    /// Returns the number of connections above the broker-wide limit, and the exempt listener.
     pub(crate) fn excess(&self) -> (usize, Option<String>) {
         (self.total.saturating_sub(self.limits.total), self.limits.protected.clone())
     }
 
-    /// Counts a new connection. Returns how long its listener must not accept another one, in
-    /// milliseconds.
+    /// Records a new connection. Returns how long its listener must pause, in milliseconds.
     pub(crate) fn arrived(&mut self, listener: &Arc<str>, now_ms: i64) -> u32 {
         let windows = self.windows;
         let mut pause_ms = 0;
@@ -235,8 +232,7 @@ impl Connections {
         self.total = self.total.saturating_sub(1);
     }
 
-    /// Removes the addresses that have been inactive for so long that they are the same as new
-    /// ones.
+    /// Removes the addresses whose rate samples have all expired.
     fn sweep(&mut self, coming: IpAddr, now_ms: i64) {
         if self.ip_usage.len() >= self.sweep_at && !self.ip_usage.contains_key(&coming) {
             let memory_ms = self.windows.memory_ms();

@@ -1,5 +1,4 @@
-//! Quotas limit how much of the broker's bandwidth and time a client may use, and how many
-//! partitions it may change.
+//! Client quotas for bandwidth, request time and partition mutations.
 //!
 //! If a client exceeds its quota, the broker answers at once, tells the client the throttle time,
 //! and does not read from it during that time (KIP-219). The response to a fetch then has no
@@ -33,7 +32,6 @@ use ottla_wire::protocol::api_key::Api;
 use self::clients::{ClientQuotas, connection_rates};
 use self::connections::{ConnectionLimits, Connections};
 
-/// What a quota limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum QuotaKind {
     /// Bytes of Produce requests per second.
@@ -83,12 +81,11 @@ impl Quotas {
         }
     }
 
-    /// Returns the time that the quotas use.
     pub(crate) fn now_ms(&self) -> i64 {
         i64::try_from(self.clock.monotonic_ms()).unwrap_or(i64::MAX)
     }
 
-    /// Returns an account for a request, or `None` if no client has a quota.
+    /// Returns a usage tracker for a request, or `None` if no client has a quota.
     pub(crate) fn account(&self) -> Option<Arc<Account>> {
         self.any.load(Ordering::Relaxed).then(|| Arc::new(Account::new()))
     }

@@ -16,9 +16,9 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::tiers::Failure;
 
-/// How often the log gets the failures of one partition.
+/// The minimum interval between logged failures of one partition.
 const REMINDER_MS: u64 = 60_000;
-/// A failure that no consumer has met for this long is forgotten.
+/// A failure expires if no consumer hits it for this long.
 const REMEMBERED_MS: u64 = 300_000;
 
 /// The remote reads of one topic since the start.
@@ -35,7 +35,7 @@ pub struct Fetches {
 struct Trouble {
     /// `None` for a search by time.
     offset: Option<i64>,
-    /// `None` once that offset has been read.
+    /// `None` once the failed offset has been read successfully.
     reason: Option<String>,
     at_ms: u64,
     told_ms: Option<u64>,
@@ -84,7 +84,7 @@ impl Account {
         }
     }
 
-    /// Returns the code for the client. `offset` is `None` for a search by time.
+    /// Records a failure and returns its error code. `offset` is `None` for a timestamp search.
     pub(super) fn failed(&self, partition: &Partition, offset: Option<i64>, failure: Failure) -> ErrorCode {
         let reason = match (failure, offset) {
             (Failure::Replica(code), _) => return code,
@@ -112,8 +112,7 @@ impl Account {
         state.topics.clone()
     }
 
-    /// Returns why a recent read of this partition has failed, unless its records have been read or
-    /// deleted since.
+    /// Returns why a recent read failed, unless its records have since been read or deleted.
     pub fn trouble(&self, name: &TopicPartition, log_start_offset: i64) -> Option<String> {
         let state = self.state.lock();
         let trouble = state.troubles.get(name).filter(|trouble| self.clock.monotonic_ms() < trouble.at_ms + REMEMBERED_MS)?;

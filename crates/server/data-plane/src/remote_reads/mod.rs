@@ -1,8 +1,8 @@
 //! Reads the records that only the bucket still has, for consumers, share groups and searches by
 //! time. Sources: `RemoteLogManager.read`, `RemoteLogReader`, `DelayedRemoteFetch`, KIP-405, KIP-956.
 //!
-//! A request asks its [`Round`], which never waits. The round starts a job, which reads through
-//! [`tiers`] in a task of its own and then wakes the request.
+//! A request polls its [`Round`], which never blocks. That starts a job, which reads through
+//! [`tiers`] in its own task and then wakes the request.
 //!
 //! Invariants:
 //! - A failure is an error that clients retry. It is never OFFSET_OUT_OF_RANGE, which would reset
@@ -46,17 +46,17 @@ use self::tiers::{Failure, Read, Tiers};
 
 /// The memory for records on their way to consumers. The caches of the store have their own.
 const BUDGET_BYTES: usize = 64 << 20;
-/// Clients choose the number of reads, and each takes memory while it waits.
+/// The maximum number of pending reads. Clients control their number, and each takes memory.
 const MAX_JOBS: usize = 10_000;
-/// A read that takes longer fails, so that it gives its turn back.
+/// The timeout of a remote read, after which it releases its permit.
 const READ_LIMIT: Duration = Duration::from_secs(120);
 /// How long records wait for their consumer while memory is plentiful. It is the default of
 /// `max.poll.interval.ms`.
 const KEPT_FOR: Duration = Duration::from_secs(300);
-/// A failure stands for this long, because consumers try again without a pause.
+/// How long a failure is cached, because consumers retry without backoff.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What a job reads. Requests that want the same share one job.
+/// Identifies a remote read. Requests with the same key share one job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Place {
     topic_id: Uuid,
@@ -80,7 +80,7 @@ struct Job {
     collected: Notify,
 }
 
-/// Records, with their part of the budget.
+/// Records that hold their share of the memory budget until dropped.
 struct Charged {
     records: Bytes,
     _memory: OwnedSemaphorePermit,
@@ -92,7 +92,7 @@ impl AsRef<[u8]> for Charged {
     }
 }
 
-/// The remote reads of a broker that can tier.
+/// Schedules a broker's reads from tiered storage.
 pub struct RemoteReads {
     tier: Arc<Tier>,
     config: Arc<DynamicConfig>,
@@ -157,7 +157,7 @@ impl RemoteReads {
         Ok(self.read(partition, offset, max_bytes, FetchIsolation::HighWatermark, false).await?.records)
     }
 
-    /// Returns the job for a place, and whether it is new. Starts one only if `max_bytes` is above 0
+    /// Returns the job for a key, and whether it is new. Starts one only if `max_bytes` is above 0
     /// and the limits allow it.
     fn job(self: &Arc<Self>, partition: &Arc<Partition>, place: Place, max_bytes: usize) -> Option<(Arc<Job>, bool)> {
         let mut jobs = self.jobs.lock();
@@ -185,7 +185,7 @@ impl RemoteReads {
     async fn run(self: Arc<Self>, partition: Arc<Partition>, job: Arc<Job>) {
         let isolation = if job.place.is_committed { FetchIsolation::TransactionCommitted } else { FetchIsolation::HighWatermark };
         let outcome = self.read(&partition, job.place.offset, job.max_bytes, isolation, job.place.skips_cache).await;
-        // A broker that has stopped must not stay in memory for records that nobody collects.
+        // A weak reference, so that uncollected records do not keep a stopped broker in memory.
         let reads = Arc::downgrade(&self);
         drop((self, partition));
         let outcome = job.outcome.get_or_init(|| outcome);
@@ -194,7 +194,7 @@ impl RemoteReads {
         if matches!(outcome, Err(ErrorCode::KafkaStorageError)) {
             sleep(PAUSE).await;
         }
-        // A result that is kept is a cache too.
+        // A retained result acts as a cache, so reads that bypass the cache do not keep theirs.
         let may_stay = outcome.is_ok() && !job.place.skips_cache;
         let is_kept = || may_stay && ended.elapsed() < KEPT_FOR && reads.upgrade().is_some_and(|reads| reads.has_room());
         while timeout(PAUSE, job.collected.notified()).await.is_err() && is_kept() {}
@@ -207,7 +207,7 @@ impl RemoteReads {
         self.used_bytes() < BUDGET_BYTES / 2 && self.jobs.lock().len() < MAX_JOBS / 2
     }
 
-    /// Reads in its turn and within the budget, and counts the result.
+    /// Acquires a read permit and memory, reads, and records the result in the metrics.
     async fn read(
         &self,
         partition: &Partition,
@@ -219,7 +219,7 @@ impl RemoteReads {
         let (mut tiers, begun) = (Tiers::new(&self.tier, partition)?, Instant::now());
         tiers.skips_cache = skips_cache;
         self.follow_config();
-        let mut awaited = "a turn and memory, which other reads and their consumers hold";
+        let mut awaited = "a read permit and memory, which other reads and their consumers hold";
         let reading = async {
             let _turn = self.turns.acquire().await;
             let mut reserved = self.reserve(max_bytes).await;
@@ -240,7 +240,7 @@ impl RemoteReads {
                 self.account.fetched(partition, offset, read.records.len(), begun.elapsed());
                 Ok(read)
             }
-            // Retention has overtaken the read. The log itself tells the next request.
+            // Retention deleted the offset meanwhile. The retry gets the real error from the log.
             Err(_) if tiers.is_deleted(offset) => Err(ErrorCode::ReplicaNotAvailable),
             Err(failure) => Err(self.account.failed(partition, Some(offset), failure)),
         }
@@ -250,7 +250,7 @@ impl RemoteReads {
         Arc::clone(&self.memory).acquire_many_owned(bytes.min(BUDGET_BYTES) as u32).await.expect("the semaphore is never closed")
     }
 
-    /// A read needs no thread, so as many run at once as Kafka runs and queues together.
+    /// Resizes the permits to Kafka's reader threads plus queue size, as a read needs no thread.
     fn follow_config(&self) {
         let config = self.config.current();
         let wanted = config.long("remote.log.reader.threads") + config.long("remote.log.reader.max.pending.tasks");

@@ -20,7 +20,7 @@ use super::{Job, Place, RemoteReads, duration};
 const SHARE_OF_MEMORY: usize = 8;
 const LEAST_ALLOWANCE_BYTES: usize = 256 << 10;
 
-/// So many responses may leave without the records of a read that is under way.
+/// The maximum number of responses sent without waiting for a pending remote read.
 const OVERTAKES: usize = 2;
 
 pub(crate) struct Round {
@@ -39,7 +39,7 @@ pub(crate) struct Round {
 
 struct Joined {
     job: Arc<Job>,
-    /// What it has taken from the allowance.
+    /// The bytes charged to the request's `allowance`.
     bytes: usize,
     is_overtaken: bool,
     _registration: Registration,
@@ -91,7 +91,7 @@ impl Round {
                 let first_bytes = BatchView::parse(&read.records).map_or(read.records.len(), |batch| batch.bytes().len());
                 if first_bytes <= params.max_bytes || params.min_one_message {
                     job.collected.notify_one();
-                    // As in a local read, the last batch may be cut.
+                    // As in a local read, the last batch may be truncated.
                     info.records = Records::Bytes(read.records.slice(..params.max_bytes.clamp(first_bytes, read.records.len())));
                     info.aborted_transactions = is_committed.then(|| read.aborted.clone());
                 }
@@ -115,7 +115,7 @@ impl Round {
         if self.joined.get(&at).is_none_or(|joined| joined.job.place != place) {
             self.allowance += self.joined.remove(&at).map_or(0, |left| left.bytes);
             let (job, is_new) = self.reads.job(partition, place, max_bytes.min(self.allowance))?;
-            // An earlier read costs nothing, so one that hangs or fails does not starve those behind it.
+            // Joining is free, so a hung or failed read cannot starve later partitions.
             let bytes = if is_new { self.expected_bytes(partition, &job) } else { 0 };
             self.allowance -= bytes;
             let is_overtaken = job.requests.fetch_add(1, Ordering::Relaxed) >= OVERTAKES;
@@ -130,8 +130,8 @@ impl Round {
         span.and_then(|span| usize::try_from(span.segment.size_bytes).ok()).unwrap_or(usize::MAX).clamp(1, job.max_bytes)
     }
 
-    /// Returns until when the response waits for a read that earlier ones have left behind. The time
-    /// counts from the start of the read, so one that hangs holds the other partitions up only once.
+    /// Returns the deadline for awaiting a read that earlier responses skipped. It counts from the
+    /// start of the read, so a hung read delays the other partitions only once.
     pub(crate) fn held_until(&self) -> Option<Instant> {
         let awaited = self.joined.values().filter(|joined| joined.is_overtaken && joined.job.outcome.get().is_none());
         awaited.map(|joined| joined.job.begun + self.max_wait).max().filter(|until| *until > Instant::now())

@@ -1,8 +1,8 @@
 //! Reads and searches a replica's remote segments and its disk as one log. Sources:
 //! `RemoteLogManager.read`, `collectAbortedTransactions`, `findOffsetByTimestamp`.
 //!
-//! The local start rises at any time. So each walk looks at it again after it has read the disk, and
-//! goes back to the bucket for the segments that have left the disk meanwhile.
+//! The local log start offset can advance at any time. So each scan rechecks it after a local read,
+//! and reads the segments deleted meanwhile from remote storage.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 /// The search for a marker reads this much at a time.
 const SEARCH_BYTES: usize = 256 << 10;
 
-/// Whole batches.
+/// The result of a read: complete batches only.
 pub(super) struct Read {
     pub(super) records: Bytes,
     /// Empty unless the reader wants only committed records.
@@ -27,9 +27,9 @@ pub(super) struct Read {
 }
 
 pub(super) enum Failure {
-    /// The list of segments is not loaded, or the disk has failed. Their owners report that.
+    /// The remote segment list is not loaded, or the disk failed. Both are logged elsewhere.
     Replica(ErrorCode),
-    /// The store or the list lacks something, for this reason.
+    /// Data is unavailable in the object store or the segment list. Holds the reason.
     Store(String),
 }
 
@@ -39,12 +39,12 @@ impl From<ErrorCode> for Failure {
     }
 }
 
-/// Adds the offsets of the segment, which an operator needs to give its records up.
+/// Adds the segment's offset range to an error, so that an operator can delete those records.
 fn of_segment(span: &Span) -> impl FnOnce(RemoteError) -> Failure {
     move |error| Failure::Store(format!("{error} (the segment of the offsets {} to {})", span.segment.start_offset, span.end_offset))
 }
 
-/// Adds an abort whose marker comes after the read, in place of an entry that has it begin too late.
+/// Adds an aborted transaction that ends after the read, replacing an entry that starts too late.
 fn add_open(found: &mut Vec<AbortedTransaction>, txn: AbortedTransaction) {
     found.retain(|other| other.producer_id != txn.producer_id || other.first_offset < txn.first_offset);
     found.push(txn);
@@ -121,8 +121,8 @@ impl<'a> Tiers<'a> {
         }
     }
 
-    /// Adds the aborts before `to` that the span's manifest has and later indexes lack. A replica that
-    /// has lost its producer snapshots cannot index where a transaction began in the store.
+    /// Adds aborted transactions before `to` that the span's manifest lists but later indexes lack.
+    /// A replica that lost its producer snapshots cannot index a transaction's remote start.
     async fn add_forgotten(&self, span: &Span, records: &[u8], to: i64, found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
         let Some(listed) = self.storage.aborted_txns(&span.segment).await.map_err(of_segment(span))? else {
             return self.add_by_markers(span, records, found).await;
@@ -136,8 +136,8 @@ impl<'a> Tiers<'a> {
         Ok(())
     }
 
-    /// The same for a segment without a manifest of ours. Its producer snapshot says which transactions
-    /// of `records` are open at its end, and their markers decide.
+    /// Adds the aborted transactions of a segment that has no ottla manifest, by looking up the
+    /// markers of the transactions that its producer snapshot lists as open.
     async fn add_by_markers(&self, span: &Span, records: &[u8], found: &mut Vec<AbortedTransaction>) -> Result<(), Failure> {
         let open = self.storage.open_after(&span.segment).await.map_err(of_segment(span))?;
         for txn in &open {
@@ -153,7 +153,7 @@ impl<'a> Tiers<'a> {
         Ok(())
     }
 
-    /// Reads on from `span` to the marker of `txn`, and notes those of the other `open` ones on the way.
+    /// Scans from `span` to the marker of `txn`, caching the outcomes of other `open` transactions.
     async fn ends_in_abort(&self, span: &Span, open: &[OpenTxn], txn: &OpenTxn) -> Result<bool, Failure> {
         let mut search = self.tier.marker_searches.resume(span.segment.id, &self.log, span.end_offset + 1);
         loop {
@@ -178,8 +178,8 @@ impl<'a> Tiers<'a> {
         }
     }
 
-    /// Returns whether this log too aborts a transaction that is open after `span`. Its history can
-    /// leave the uploader's with a new epoch, and the producer's next marker from there on decides.
+    /// Returns whether this replica's log also aborts a transaction that is open after `span`. It
+    /// may diverge from the uploader's log at a new epoch; then the producer's next marker decides.
     async fn is_aborted_here(&self, span: &Span, txn: &AbortedTxn) -> Result<bool, Failure> {
         let epoch_end = self.log.epoch_of(span.end_offset).and_then(|epoch| self.log.end_offset_for_epoch(epoch));
         let mut offset = epoch_end.map_or(span.end_offset + 1, |(_, end)| end.min(txn.last_offset));
@@ -239,7 +239,7 @@ impl<'a> Tiers<'a> {
 
     /// Returns the first record with the largest timestamp. Differs: Kafka looks only at the disk.
     pub(super) async fn latest_record(&self) -> Result<Option<TimestampAndOffset>, Failure> {
-        // The disk comes first here, so a segment that leaves it meanwhile is seen twice.
+        // Search the disk first, so that a segment deleted locally meanwhile is not missed.
         let mut best = self.log.offset_for_timestamp(MAX_TIMESTAMP).map_err(|error| self.disk_failed(&error))?;
         let rank = |timestamp: i64, offset: i64| (timestamp, std::cmp::Reverse(offset));
         let (least, mut at, mut candidates) = (best.map_or(0, |best| best.timestamp), self.log.log_start_offset(), Vec::new());
@@ -257,7 +257,7 @@ impl<'a> Tiers<'a> {
         Ok(best)
     }
 
-    /// The segment's latest record may lie outside the span. Then this halves the range of times.
+    /// Returns the span's max-timestamp record, by binary search if the segment's lies outside it.
     async fn latest_in(&self, span: &Span) -> Result<Option<TimestampAndOffset>, Failure> {
         let (mut low, mut high, mut best) = (0_i64, span.segment.max_timestamp_ms, None);
         let mut probe = high;
@@ -290,18 +290,18 @@ impl<'a> Tiers<'a> {
         }
     }
 
-    /// Returns the next span from `at` on whose largest timestamp and lack of a transaction index are
-    /// `wanted`, and moves `at` behind it. If the disk begins before one, moves `at` onto the disk.
+    /// Returns the next span from `at` that passes `wanted(max timestamp, has no txn index)`, and
+    /// advances `at` past it. If there is none, advances `at` into the local log.
     fn next_span(&self, at: &mut i64, mut wanted: impl FnMut(i64, bool) -> bool) -> Result<Option<Span>, Failure> {
         let (from, local_start) = (*at, self.log.local_log_start_offset());
         if from >= local_start {
             return Ok(None);
         }
         let span = self.tier.find_span(self.partition, from, &mut wanted)?;
-        // The lookup of a hole says where it ends, unless it was filled meanwhile.
+        // Looking up the gap yields an error with its end offset, unless it was filled meanwhile.
         let span = span.map_err(|hole| self.span_at(hole).err().unwrap_or(ErrorCode::ReplicaNotAvailable.into()))?;
         let span = span.filter(|span| span.start_offset < local_start);
-        // The list leaves out what retention has just passed, and a marker there would be missed.
+        // The segment list omits what retention just deleted, so a marker there would be missed.
         if self.is_deleted(from) {
             return Err(ErrorCode::ReplicaNotAvailable.into());
         }

@@ -7,14 +7,14 @@ use std::collections::HashMap;
 
 use ottla_wire::internal::sync::Mutex;
 
-/// With more producers than this, a topic forgets them all.
+/// The maximum number of tracked producers per topic. Above it, all entries are cleared.
 const MAX_PRODUCERS: usize = 10_000;
 
-/// Where a batch belongs among those of its producer.
+/// A batch's position in its producer's sequence.
 #[derive(Clone, Copy)]
 pub(super) struct Place {
     pub(super) partition: i32,
-    /// Under another leader the producer may have gone on.
+    /// Tracked because the producer may have advanced under another leader.
     pub(super) leader_epoch: i32,
     pub(super) producer_id: i64,
     pub(super) producer_epoch: i16,
@@ -27,7 +27,7 @@ impl Place {
     }
 
     fn comes_after(&self, other: &Place) -> bool {
-        // Sequence numbers begin again after `i32::MAX`.
+        // Sequence numbers wrap around after `i32::MAX`.
         let distance = self.base_sequence.wrapping_sub(other.base_sequence) & i32::MAX;
         (self.leader_epoch, self.producer_epoch) == (other.leader_epoch, other.producer_epoch) && (1..i32::MAX / 2).contains(&distance)
     }
@@ -43,7 +43,7 @@ impl Deferred {
         self.0.lock().get(&place.producer()).is_some_and(|deferred| place.comes_after(deferred))
     }
 
-    /// Notes the outcome for a batch that was not early.
+    /// Records whether an in-order batch was deferred.
     pub(super) fn note(&self, place: Place, is_deferred: bool) {
         let mut places = self.0.lock();
         if is_deferred {

@@ -1,9 +1,8 @@
-//! Lets topics refuse records that do not name, or do not fit, a schema in a Schema Registry. This
-//! file follows the metadata to know which topics do.
+//! Broker-side schema validation: topics can reject records that do not reference or match a schema
+//! in a Schema Registry. This file tracks which topics enable it.
 //!
-//! - [`validator`] has the traits behind which schemas are. This crate knows none.
-//! - [`registry`] has the node's validator.
-//! - [`topic`] checks a batch, and [`deferred`] keeps a producer's order meanwhile.
+//! [`topic`] checks a batch, and [`deferred`] preserves a producer's order across retries. Schema
+//! formats are behind the validator traits of `ottla-control-plane`.
 //!
 //! Invariant: only a client's produce request is checked, and no follower, marker or coordinator.
 //! Invariant: a broker that cannot check a topic's records appends none of them.
@@ -34,7 +33,7 @@ type Topics = BTreeMap<String, Arc<ValidatedTopic>>;
 /// The topics that validate schemas.
 #[derive(Default)]
 pub struct SchemaValidation {
-    /// Spares the produce requests of other clusters the lock.
+    /// Lets produce requests skip the lock if no topic validates schemas.
     is_used: AtomicBool,
     topics: RwLock<Topics>,
 }
@@ -45,13 +44,12 @@ impl SchemaValidation {
         if self.is_used.load(Ordering::Acquire) { self.topics.read().get(topic).cloned() } else { None }
     }
 
-    /// A topic whose rules stay the same keeps what it knows of ids, which the registry may be unable
-    /// to tell it again.
+    /// Reloads a topic's rules. Unchanged ones keep their id cache, as the registry may be down.
     fn update(&self, image: &MetadataImage, topic: &str) {
         let rules = if is_exempt(topic) { Ok(Rules::default()) } else { Rules::of(&validation_backup::topic_configs(image, topic)) };
         let mut topics = self.topics.write();
         if rules.as_ref().is_ok_and(Rules::is_empty) {
-            // It stays until it is idle, or a batch could overtake one that is deferred.
+            // Keep the entry until it is idle, or a batch could overtake a deferred one.
             if let Some(known) = topics.remove(topic).filter(|_| image.topics.topic(topic).is_some()) {
                 if !known.is_off() {
                     info!("the topic {topic} no longer validates schemas");
@@ -80,9 +78,10 @@ impl SchemaValidation {
         self.topics.read().iter().find(|(_, topic)| !topic.is_off()).map(|(name, _)| name.clone())
     }
 
-    /// Returns the topics whose backup lacks a config although a node has just registered or changed. A
-    /// current controller backs up all that it has, so it has lost these, or the controller is an older
-    /// one. Brokers count too, because no controller registers before metadata.version 3.7-IV0.
+    /// Returns the topics whose validation configs are not fully backed up after a node registered
+    /// or changed. The controller has then lost them, or is too old to back them up. Broker
+    /// registrations count too, because controllers do not register before metadata.version
+    /// 3.7-IV0.
     fn lost_topics(&self, delta: &MetadataDelta) -> Vec<String> {
         if delta.changed_controllers().is_empty() && delta.changed_brokers().is_empty() {
             return Vec::new();
@@ -92,7 +91,7 @@ impl SchemaValidation {
         self.topics.read().iter().filter(|(name, topic)| !topic.is_off() && is_lost(name)).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Names the brokers among `is_news` that have registered without a registry.
+    /// Logs the selected brokers that registered without a schema registry.
     fn warn_of_unable_brokers(&self, image: &MetadataImage, is_news: impl Fn(i32) -> bool) {
         let Some(topic) = self.any_topic() else { return };
         for id in unable_brokers(image).filter(|&id| is_news(id)) {
@@ -103,7 +102,7 @@ impl SchemaValidation {
         }
     }
 
-    /// Adds nothing unless a topic validates schemas.
+    /// Writes the validation metrics, if any topic validates schemas.
     pub fn metrics(&self, out: &mut Exposition, image: &MetadataImage) {
         let mut topics = self.topics.read().clone();
         topics.retain(|_, topic| !topic.is_off());
@@ -131,8 +130,8 @@ fn unable_brokers(image: &MetadataImage) -> impl Iterator<Item = i32> {
     image.cluster.brokers.values().filter(|broker| !broker.supported_features.contains_key(FEATURE)).map(|broker| broker.id)
 }
 
-/// Warns of the topics that a broker with these properties could not serve. After Apache Kafka their
-/// rules may be in the backup alone, where no tool has shown them.
+/// Warns about validating topics that a broker with these properties could not serve. If Apache
+/// Kafka has run, their rules may exist only in the config backup, which tools do not show.
 pub fn warn_of_missing_registry(image: &MetadataImage, properties: &BTreeMap<String, String>) {
     let validates = |name: &&str| !Rules::of(&validation_backup::topic_configs(image, name)).is_ok_and(|rules| rules.is_empty());
     let topics: Vec<&str> = image.topics.iter().map(|topic| topic.name.as_str()).filter(validates).collect();

@@ -1,7 +1,7 @@
 //! Checks a producer's batch for a topic that validates schemas, before it is appended.
 //!
-//! Invariant: the request waits here, so the next one of its connection has not begun.
-//! Invariant: a batch that the log inflates in one piece is inflated once for both.
+//! Invariant: the connection's next request does not start while this one waits here.
+//! Invariant: a batch that the log decompresses in one piece is decompressed once for both checks.
 
 use std::fmt::Display;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,7 +27,7 @@ use super::deferred::{Deferred, Place};
 
 /// How long a request waits for the registry, for all its partitions together.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// After a check that took this long, other requests have their turn.
+/// After a check that took this long, the task yields to other requests.
 const LONG_CHECK: Duration = Duration::from_millis(1);
 /// What a producer gets if the registry cannot be asked. All clients retry after it without fetching
 /// the metadata, and know that nothing was written.
@@ -36,7 +36,7 @@ pub(crate) const TRY_AGAIN: ErrorCode = ErrorCode::NotEnoughReplicas;
 /// Why a batch may not be appended.
 pub(crate) enum Rejection {
     Records(AppendError),
-    /// With a text for the producer, if the code does not say enough.
+    /// The whole batch is rejected, with an optional message for the producer.
     Batch(ErrorCode, Option<String>),
 }
 
@@ -54,7 +54,7 @@ impl From<BatchError> for Rejection {
 
 /// A producer's batch, and where it is going.
 pub(crate) struct Produced<'a> {
-    /// The producer, as the log names it.
+    /// The producer's description for log messages.
     pub(crate) client: &'a (dyn Display + Sync),
     /// How long its request has waited so far.
     pub(crate) waited: &'a Waited,
@@ -64,12 +64,12 @@ pub(crate) struct Produced<'a> {
     pub(crate) batch: &'a BatchView<'a>,
 }
 
-/// A topic that validates schemas, or that did so and still has to keep an order.
+/// A topic that validates schemas, or that did so and still has deferred batches.
 pub(crate) struct ValidatedTopic {
-    /// An error if another program has stored configs that this one cannot obey.
+    /// An error if another implementation stored configs that this broker cannot apply.
     pub(super) rules: Result<Rules, String>,
     validator: OnceLock<Box<dyn TopicValidator>>,
-    /// It outlasts a change of the rules.
+    /// Shared across changes of the rules.
     deferred: Arc<Deferred>,
     pub(super) invalid_records: AtomicU64,
     pub(super) deferred_batches: AtomicU64,
@@ -90,7 +90,7 @@ impl ValidatedTopic {
         self.rules.as_ref().is_ok_and(Rules::is_empty)
     }
 
-    /// Returns whether no batch is being checked, under these rules or earlier ones, and none is deferred.
+    /// Returns whether no batch is deferred or being checked, under current or earlier rules.
     pub(super) fn is_idle(self: &Arc<Self>) -> bool {
         Arc::strong_count(self) == 1 && Arc::strong_count(&self.deferred) == 1 && self.deferred.is_empty()
     }
@@ -142,7 +142,8 @@ impl ValidatedTopic {
                 content = queue.inflate(batch, &mut |inflated| verdict = validator.check(inflated, &attempt));
                 verdict
             };
-            // The log checks a valid batch anyway. Damage must not pass for a wrong schema.
+            // Check integrity first, so corruption is not reported as a schema error. The log
+            // checks the rest.
             if !matches!(verdict, Ok(Verdict::Valid | Verdict::TooLong)) {
                 batch.verify_crc()?;
             }
@@ -170,7 +171,7 @@ impl ValidatedTopic {
         Ok(&**self.validator.get_or_init(|| registry.for_topic(topic, rules)))
     }
 
-    /// The log has the reason too, because producers with `acks=0` or old versions are not told.
+    /// Rejects a batch and logs why, as producers with `acks=0` or old versions get no reason.
     fn refuse(&self, produced: &Produced<'_>, count: usize, errors: Vec<(i32, String)>) -> Rejection {
         self.invalid_records.fetch_add(count as u64, Ordering::Relaxed);
         let (client, partition) = (produced.client, produced.partition.topic_partition());

@@ -1,6 +1,6 @@
-//! What ShareFetch and ShareAcknowledge have in common: this code checks acknowledgements, passes
-//! them to their share partitions, and waits for the results. Source:
-//! `KafkaApis.handleAcknowledgements`, `validateAcknowledgementBatches`.
+//! Validates the acknowledgements of ShareFetch and ShareAcknowledge, passes them to their share
+//! partitions, and waits for the results. Source: `KafkaApis.handleAcknowledgements`,
+//! `validateAcknowledgementBatches`.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -13,7 +13,6 @@ use crate::access::{Access, Resource};
 use crate::context::Broker;
 use crate::share::{AcknowledgementBatch, SessionKey, ShareError, TopicIdPartition, acknowledge_type};
 
-/// The longest member id that a client of share groups may have.
 const MAX_MEMBER_ID_LENGTH: usize = 36;
 
 /// As [`session_key`], for a client that may read the group.
@@ -22,7 +21,7 @@ pub(crate) fn authorized_key(access: Access<'_>, group_id: Option<String>, membe
     session_key(group_id, member_id)
 }
 
-/// Returns the group and the member that sent a request, or an error if one of them is invalid.
+/// Validates a request's group id and member id.
 fn session_key(group_id: Option<String>, member_id: Option<String>) -> Result<SessionKey, ErrorCode> {
     let group_id = group_id.ok_or(ErrorCode::InvalidRequest)?;
     let member_id = member_id.filter(|id| is_member_id_valid(id)).ok_or(ErrorCode::InvalidRequest)?;
@@ -61,8 +60,7 @@ impl Acknowledgements {
     }
 }
 
-/// Passes acknowledgements to their share partitions. They take effect there before this function
-/// returns, and are persisted later.
+/// Applies acknowledgements to their share partitions at once. They are persisted later.
 pub(crate) fn begin(
     broker: &Arc<Broker>,
     access: Access<'_>,

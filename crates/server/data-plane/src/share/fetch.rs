@@ -24,10 +24,10 @@ use super::share_partition::{AcquireMode, AcquireParams, Acquired, LogBatch};
 use super::{Loaded, ShareError, SharePartitions, State, TopicIdPartition};
 use crate::remote_reads::Round;
 
-/// A member acquires only a part of what is read, and the next read begins there again.
+/// The size of a remote read. Small, because records that are not acquired are read again.
 const REMOTE_READ_BYTES: usize = 1 << 20;
 
-/// What a member asks for.
+/// The parameters of a member's ShareFetch request.
 #[derive(Clone, Debug)]
 pub(crate) struct ShareFetch {
     pub(crate) group_id: String,
@@ -75,8 +75,7 @@ struct Fetching<'a> {
 }
 
 impl SharePartitions {
-    /// Acquires records of these partitions for a member. The result omits partitions about which
-    /// there is nothing to report.
+    /// Acquires records for a member. Partitions with nothing to report are omitted.
     pub(crate) async fn fetch(&self, fetch: &ShareFetch, partitions: Vec<TopicIdPartition>) -> Vec<FetchedPartition> {
         if partitions.is_empty() || fetch.max_records <= 0 || fetch.max_bytes == 0 {
             return Vec::new();
@@ -173,8 +172,7 @@ impl Fetching<'_> {
                 }
                 Ok(info)
             }
-            // The log reports this only to a reader that names its last fetched epoch, and this one
-            // does not.
+            // Divergence needs a last fetched epoch, which share fetches do not send.
             FetchOutcome::Diverging { .. } => Err(ErrorCode::UnknownServerError),
         }
     }
@@ -236,13 +234,12 @@ impl Fetching<'_> {
             let mut inner = loaded.lock();
             let State::Active(partition) = &mut inner.state else { return Ok(FetchedPartition::empty(id)) };
             if partition.next_fetch_offset() != fetch_offset {
-                // Another member was faster.
+                // Another member acquired the records first.
                 return Ok(FetchedPartition::empty(id));
             }
             partition.acquire(self.shares.clock.monotonic_ms(), &settings, &params, &batches)
         };
-        // The acquired records have a new lock that will expire, and the start offset may have
-        // moved over records that no longer exist.
+        // There are new locks to expire, and the start offset may have skipped deleted records.
         loaded.locks_changed.notify_one();
         let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else { return Ok(FetchedPartition::empty(id)) };
         let records = log_batches::slice(&read.records, &placed, first.first_offset, last.last_offset);

@@ -35,8 +35,7 @@ fn group_error(error: ErrorCode) -> GroupError {
 }
 
 impl GroupCoordinator {
-    /// Returns the response, and the states that the share coordinator must initialize; see
-    /// [`initialize_in_background`].
+    /// Returns the response, and the states to pass to [`initialize_in_background`].
     pub async fn share_group_heartbeat(
         &self,
         ctx: &RequestContext,
@@ -133,8 +132,7 @@ impl GroupCoordinator {
     }
 }
 
-/// Asks the share coordinator to initialize states, and creates its topic if necessary. Returns the
-/// errors.
+/// Initializes share partition states, creating the state topic if necessary. Returns the errors.
 async fn initialize(broker: &Arc<Broker>, initialization: &StateInitialization) -> StateErrors {
     if !initialization.partitions.is_empty() && !broker.share_coordinator.topic_exists() {
         auto_topic_creation::create(broker, None, &[topic_name::SHARE_GROUP_STATE]).await;
@@ -148,8 +146,7 @@ async fn initialize(broker: &Arc<Broker>, initialization: &StateInitialization) 
     errors.await.into_iter().flatten().collect()
 }
 
-/// Asks the share coordinator to delete states. Returns the topics for which it could not delete
-/// all of them, with the reason.
+/// Deletes share partition states. Returns an error for each topic that was not fully deleted.
 async fn forget(broker: &Arc<Broker>, deletion: &StateDeletion) -> BTreeMap<Uuid, ShareStateError> {
     let mut keys = Vec::new();
     for (&topic_id, partitions) in &deletion.partitions {
@@ -167,8 +164,7 @@ async fn forget(broker: &Arc<Broker>, deletion: &StateDeletion) -> BTreeMap<Uuid
     errors
 }
 
-/// Initializes the states that a heartbeat asked for. The heartbeat does not wait for this; the
-/// member learns the result from its next ones.
+/// Initializes states without blocking the heartbeat. Later heartbeats carry the result.
 pub fn initialize_in_background(broker: &Arc<Broker>, initialization: StateInitialization) {
     let broker = Arc::clone(broker);
     tokio::spawn(boxed(async move {

@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use ottla_coordinator::share::batches::delivery_state;
 
-/// The delivery state of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RecordState {
     /// Any member may acquire the record.
@@ -24,8 +23,7 @@ pub(crate) enum RecordState {
     Acknowledged,
     /// The record waits for its dead letter. The cause is not persisted, so a load loses it.
     Archiving(Option<Cause>),
-    /// No member may get the record any more: it was rejected or delivered too often, or it no
-    /// longer exists.
+    /// Never delivered again: rejected, over the delivery limit, or deleted.
     Archived,
 }
 
@@ -128,13 +126,11 @@ impl InFlight {
         self.batches.is_empty()
     }
 
-    /// Returns the last offset of the last batch.
     pub(crate) fn last_offset(&self) -> Option<i64> {
         self.batches.last_key_value().map(|(_, &last)| last)
     }
 
-    /// Returns the batch that begins at this offset, or else the last one that begins before it, as
-    /// its first and last offset.
+    /// Returns the first and last offset of the last batch that starts at or before `offset`.
     pub(crate) fn floor_batch(&self, offset: i64) -> Option<(i64, i64)> {
         self.batches.range(..=offset).next_back().map(|(&first, &last)| (first, last))
     }
@@ -151,7 +147,7 @@ impl InFlight {
         self.runs.iter().map(|(&first, run)| (first, run))
     }
 
-    /// Returns the runs that contain a record between these offsets. The runs are not cut.
+    /// Returns the whole runs that overlap these offsets.
     pub(crate) fn runs_between(&self, first: i64, last: i64) -> impl Iterator<Item = (i64, &Run)> {
         let begin = self.runs.range(..=first).next_back().filter(|(_, run)| run.last_offset >= first).map_or(first, |(&begin, _)| begin);
         self.runs.range(begin..=last.max(begin)).map(|(&first, run)| (first, run)).filter(move |(begin, _)| *begin <= last)
@@ -189,8 +185,7 @@ impl InFlight {
         self.join(first, last);
     }
 
-    /// Joins equal neighbours of the same batch, from the run before `first` to the one after
-    /// `last`.
+    /// Merges equal adjacent runs of one batch, in and next to `first..=last`.
     fn join(&mut self, first: i64, last: i64) {
         let begin = self.runs.range(..first).next_back().map_or(first, |(&begin, _)| begin);
         let end = last.saturating_add(1);
@@ -211,8 +206,7 @@ impl InFlight {
         }
     }
 
-    /// Removes everything below this offset. A batch that extends beyond the offset keeps its
-    /// bounds.
+    /// Removes everything below `offset`. A batch that spans it keeps its bounds.
     pub(crate) fn remove_before(&mut self, offset: i64) {
         self.split_at(offset);
         self.runs = self.runs.split_off(&offset);

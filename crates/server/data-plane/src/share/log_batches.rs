@@ -17,8 +17,7 @@ use ottla_wire::protocol::records::Records;
 
 use super::share_partition::LogBatch;
 
-/// The number of bytes that are read at once, so that one read covers the headers of several small
-/// batches.
+/// The read size, chosen so that one read covers the headers of several small batches.
 const WINDOW: usize = 16 * 1024;
 
 /// A batch and its position in the records that were read.
@@ -29,7 +28,7 @@ pub(super) struct PlacedBatch {
     pub(super) size_bytes: usize,
 }
 
-/// The bytes of the records from one position on.
+/// A read buffer over records in memory or in a file.
 struct Window<'a> {
     records: &'a Records,
     dir: &'a Path,
@@ -101,7 +100,7 @@ pub(super) fn read(
 
 /// Returns whether this offset is known to hold the marker of a transaction.
 pub(super) fn is_marker(log: &Log, offset: i64) -> bool {
-    /// More than a marker has, so that the log reads and verifies all of it.
+    /// Larger than a transaction marker, so that the log reads and verifies the whole batch.
     const MAX_BYTES: usize = 128;
     let Ok(read) = log.read(offset, MAX_BYTES, false, FetchIsolation::LogEnd) else { return false };
     let dir = log.dir();
@@ -110,8 +109,7 @@ pub(super) fn is_marker(log: &Log, offset: i64) -> bool {
     !read.first_entry_incomplete && header.is_some_and(|header| header.is_control() && header.base_offset == offset)
 }
 
-/// Returns the part of `records` that contains the offsets from `first` to `last`, in whole
-/// batches.
+/// Returns the whole batches of `records` that cover `first..=last`.
 pub(super) fn slice(records: &Records, batches: &[PlacedBatch], first: i64, last: i64) -> Records {
     let mut within = batches.iter().filter(|it| it.batch.last_offset >= first && it.batch.base_offset <= last);
     let Some(begin) = within.next() else { return Records::default() };

@@ -65,7 +65,6 @@ use self::share_partition::{Change, SharePartition, ShareSettings};
 use super::coordinators::share_persister::SharePersister;
 use super::remote_reads::RemoteReads;
 
-/// An error and its text for the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", message.as_deref().unwrap_or(code.message()))]
 pub(crate) struct ShareError {
@@ -142,11 +141,10 @@ struct Loaded {
     inner: Mutex<Inner>,
     /// ShareFetches that wait until records of this group become available.
     waiters: Arc<WaiterSet>,
-    /// Notified when records were acquired or locks renewed, because the next lock may then expire
-    /// at another time.
+    /// Notified when records are acquired or locks renewed, to reschedule lock expiry.
     locks_changed: Arc<Notify>,
-    /// Whether its group has left, and it is only kept for its dead letters. The offsets of an empty
-    /// group can be reset, so no member continues with this copy.
+    /// Whether it is kept only to write dead letters after its group left. Members never reuse it,
+    /// because the offsets of an empty group can be reset.
     is_abandoned: AtomicBool,
 }
 
@@ -159,7 +157,7 @@ impl Loaded {
         self.is_abandoned.load(Ordering::Relaxed)
     }
 
-    /// Ends the share partition in any state, and tells everyone who waits for its writes.
+    /// Closes the share partition, and fails all pending writes with `error`.
     fn end(&self, error: ShareError) {
         let writes = {
             let mut inner = self.lock();
@@ -177,14 +175,13 @@ impl Loaded {
 }
 
 impl Drop for Loaded {
-    /// Lets the task that watches the locks end.
+    /// Wakes the lock expiry task so that it exits.
     fn drop(&mut self) {
         self.locks_changed.notify_one();
     }
 }
 
-/// All share partitions of this broker, and the sessions that read them. The parts of the broker
-/// share it in an `Arc`.
+/// All share partitions of this broker, and the sessions that read them.
 pub struct SharePartitions {
     pub(crate) sessions: ShareSessions,
     loaded: Mutex<HashMap<SharePartitionKey, Arc<Loaded>>>,
@@ -198,7 +195,7 @@ pub struct SharePartitions {
     config: Arc<DynamicConfig>,
     clock: Arc<dyn Clock>,
     tasks: tokio::runtime::Handle,
-    /// For tasks, which must not keep this value alive.
+    /// A weak self-reference for background tasks.
     this: Weak<SharePartitions>,
 }
 
@@ -229,8 +226,8 @@ impl SharePartitions {
         })
     }
 
-    /// Returns a number that a group may set within the limits of the broker. `name` is the part
-    /// that the names of these configs have in common.
+    /// Returns a group's numeric config, clamped to the broker's limits. `name` is the common part
+    /// of the group and broker config names.
     fn setting(&self, image: &MetadataImage, group_id: &str, name: &str) -> i64 {
         let config = self.config.current();
         let set = image.configs.value(&ConfigResource::group(group_id), &format!("share.{name}"));
@@ -375,7 +372,7 @@ impl SharePartitions {
         Ok(answer)
     }
 
-    /// Queues a change. The returned answer arrives when the change is persisted.
+    /// Queues a state write. The returned channel resolves when it is persisted.
     fn submit(&self, loaded: &Arc<Loaded>, inner: &mut Inner, change: Change) -> Answer {
         let (sender, answer) = oneshot::channel();
         let write = Write { transition: Some(change.transition), state_batches: change.state_batches, answer: Some(sender) };
@@ -419,8 +416,7 @@ impl SharePartitions {
         }
     }
 
-    /// Drops a group's share partitions. Those with unfinished writes or dead letters are dropped
-    /// after their last write.
+    /// Drops a group's share partitions once their state writes and dead letters are finished.
     fn forget_when_written(&self, group_id: &str) {
         let is_idle = |it: &Loaded| {
             let inner = it.lock();
@@ -529,8 +525,7 @@ async fn initial_offset(shares: &SharePartitions, loaded: &Loaded, reset: Offset
     }
 }
 
-/// Sends the writes of a share partition to the coordinator, one after the other, until there are
-/// no more.
+/// Sends a share partition's queued writes to the coordinator, one at a time.
 async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<Loaded>) {
     loop {
         let (writes, request) = {

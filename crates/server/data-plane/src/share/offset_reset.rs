@@ -10,8 +10,7 @@ pub(super) enum OffsetReset {
 }
 
 impl OffsetReset {
-    /// Parses a value that the config's validator has accepted. Any other value means the default,
-    /// `latest`.
+    /// Parses a validated config value. Anything unknown means the default, `latest`.
     pub(super) fn parse(text: &str) -> OffsetReset {
         match text.split_once(':') {
             Some(("by_duration", duration)) => duration_ms(duration).map_or(OffsetReset::Latest, OffsetReset::ByDuration),
@@ -41,7 +40,7 @@ fn duration_ms(text: &str) -> Option<i64> {
             return None;
         }
     }
-    // The cast limits values that are too large.
+    // The cast saturates on overflow.
     (total.is_finite() && total >= 0.0).then_some(total as i64)
 }
 

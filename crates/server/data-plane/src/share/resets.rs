@@ -1,8 +1,8 @@
 //! Finds the share partitions whose group was reset or deleted after they were loaded.
 //!
-//! Nobody tells a leader of a reset. It normally has no copy then, because the group is empty, but a
-//! session can outlive its member. The coordinator fences that copy's next write. A copy that has
-//! delivered everything writes nothing, however, and would keep the records from new members.
+//! Leaders are not notified of a reset. Normally they cache no state then, as the group is empty,
+//! but a session can outlive its member. The coordinator fences the next write from a stale cache.
+//! But one that has delivered everything never writes, and would hide records from new members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +17,8 @@ use super::{Inner, Loaded, SharePartitions, State, TopicIdPartition};
 /// How long a fetch waits for the coordinators. The checks go on after that.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What the coordinator has from a copy. The copy's own start offset is often further on, because it
-/// moves only after a write.
+/// The state last persisted from a loaded share partition. The in-memory start offset is often
+/// ahead of it, because it advances only after a write.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Persisted {
     /// The start offset that the coordinator has last confirmed.
@@ -47,7 +47,7 @@ impl SharePartitions {
         Ok(())
     }
 
-    /// Drops the outdated copies among the partitions that are new to a session.
+    /// Drops stale cached state for the partitions that are new to a session.
     pub(crate) async fn drop_outdated(self: &Arc<Self>, group_id: &str, partitions: &[TopicIdPartition]) {
         let check = |loaded: Arc<Loaded>| {
             let shares = Arc::clone(self);

@@ -30,7 +30,6 @@ fn next_epoch(epoch: i32) -> i32 {
     }
 }
 
-/// A partition of a topic, which is named by its id.
 pub(crate) type TopicIdPartition = (Uuid, i32);
 
 /// The member to which a session belongs.
@@ -43,7 +42,7 @@ pub(crate) struct SessionKey {
 #[derive(Debug)]
 struct CachedPartition {
     partition: TopicIdPartition,
-    /// Whether the next response must include the partition even if there is no news.
+    /// Whether the next response must include the partition even if nothing changed.
     requires_update: bool,
 }
 
@@ -54,19 +53,19 @@ struct Session {
     partitions: Vec<CachedPartition>,
 }
 
-/// What the session fields of a request mean.
+/// The kind of share session request, derived from its epoch.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SessionContext {
     /// The session is new, so the response includes every requested partition.
     Initial(Vec<TopicIdPartition>),
     /// The request reads all partitions of the session, and the response includes only those with
-    /// news. `epoch` is the session's epoch after the request, and `added` has its new partitions.
+    /// updates. `epoch` is the session's epoch after the request, and `added` has its new
+    /// partitions.
     Subsequent { partitions: Vec<TopicIdPartition>, added: Vec<TopicIdPartition>, epoch: i32 },
     /// The session ends, and the request reads nothing.
     Final,
 }
 
-/// All sessions of a broker.
 #[derive(Debug)]
 pub(crate) struct ShareSessions {
     max_sessions: usize,

@@ -53,7 +53,7 @@ pub(crate) enum AcquireMode {
     RecordLimit,
 }
 
-/// A batch of the log, with the facts that are needed here.
+/// The offset range and abort status of a log batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogBatch {
     pub(crate) base_offset: i64,
@@ -67,15 +67,13 @@ pub(crate) struct LogBatch {
 pub(crate) struct AcquireParams<'a> {
     pub(crate) member_id: &'a Arc<str>,
     pub(crate) mode: AcquireMode,
-    /// New records are divided into batches of at least this many records. The division follows the
-    /// batches of the log.
+    /// The minimum size of the batches that new records are split into, at log batch boundaries.
     pub(crate) batch_size: i64,
     pub(crate) max_records: i64,
     /// The offset at which the log was read: [`SharePartition::next_fetch_offset`].
     pub(crate) fetch_offset: i64,
 }
 
-/// Records that a member has acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Acquired {
     pub(crate) first_offset: i64,
@@ -91,7 +89,6 @@ pub(crate) struct AcknowledgementBatch {
     pub(crate) acknowledge_types: Vec<i8>,
 }
 
-/// The types of acknowledgements.
 pub(crate) mod acknowledge_type {
     /// There is no record at this offset.
     pub(crate) const GAP: i8 = 0;
@@ -102,7 +99,7 @@ pub(crate) mod acknowledge_type {
     pub(crate) const RENEW: i8 = 4;
 }
 
-/// Why an acknowledgement was refused. It had no effect, except that locks may have been renewed.
+/// Why an acknowledgement was rejected. It had no effect, except possibly to renew locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct AcknowledgeError {
@@ -200,8 +197,7 @@ impl SharePartition {
         }
     }
 
-    /// Returns the offset at which the log must be read next: that of the first available record,
-    /// or the first one that no member has had yet.
+    /// Returns the first available offset, or else the first one never delivered.
     pub(crate) fn next_fetch_offset(&self) -> i64 {
         let available = self.in_flight.runs().find(|(_, run)| run.is_available());
         available.map_or_else(|| self.first_new_offset(), |(first, _)| first)
@@ -221,8 +217,7 @@ impl SharePartition {
         self.next_fetch_offset() != self.end_offset + 1 || self.in_flight_records() < settings.max_in_flight_records
     }
 
-    /// Returns an offset that an acquisition of `max_records` records cannot reach. Batches from
-    /// there on need not be examined.
+    /// Returns an exclusive upper bound on the offsets that acquiring `max_records` can reach.
     pub(crate) fn acquire_bound(&self, fetch_offset: i64, max_records: i64) -> i64 {
         self.end_offset.max(fetch_offset).saturating_add(max_records.max(0)).saturating_add(1)
     }
@@ -244,8 +239,7 @@ impl SharePartition {
         let mut last_offset = last_batch.last_offset;
         let mut max_records = params.max_records.min(settings.max_in_flight_records - self.in_flight_records());
         if max_records <= 0 {
-            // The member cannot get new records, but it may get records that were acquired before
-            // and are available again.
+            // No new records may be acquired, but released ones can be redelivered.
             max_records = params.max_records.min(self.end_offset - params.fetch_offset + 1);
             last_offset = last_offset.min(self.end_offset);
         }
@@ -273,8 +267,7 @@ impl SharePartition {
             let (from, to) = (first.max(first_batch.base_offset), last.min(last_offset));
             let throttled = self.is_throttled(settings, from, to);
             if throttled && count > 0 {
-                // Records that have failed before are not delivered together with others, which
-                // could then fail with them.
+                // Isolate failing records, so that others do not fail with them.
                 only_known = true;
                 break;
             }
@@ -292,8 +285,7 @@ impl SharePartition {
         acquired
     }
 
-    /// Returns whether this range contains records that have failed so often that only a few of
-    /// them are delivered at a time.
+    /// Returns whether the range has records that failed so often that their delivery is throttled.
     fn is_throttled(&self, settings: &ShareSettings, first: i64, last: i64) -> bool {
         if first > last {
             return false;
@@ -429,8 +421,7 @@ impl SharePartition {
         }
     }
 
-    /// Archives the records between the fetch offset and the first batch of the log. They no longer
-    /// exist, because compaction has removed them.
+    /// Archives the offsets between the fetch offset and the first batch, which compaction removed.
     fn archive_stale(&mut self, fetch_offset: i64, base_offset: i64) {
         if fetch_offset < base_offset {
             self.in_flight.update(fetch_offset, base_offset - 1, |_, run| {
@@ -608,8 +599,7 @@ impl SharePartition {
         self.in_flight.runs().filter_map(|(_, run)| run.lock.as_ref()).map(|lock| lock.expires_at_ms).min()
     }
 
-    /// Releases records whose locks have expired. The new states are in effect at once, and the
-    /// caller should persist them.
+    /// Releases records with expired locks at once. The caller should persist the returned states.
     pub(crate) fn expire_locks(&mut self, now_ms: u64, settings: &ShareSettings) -> Vec<StateBatch> {
         let has_expired = |run: &Run| run.lock.as_ref().is_some_and(|lock| lock.expires_at_ms <= now_ms);
         let expired: Vec<(i64, i64)> =
@@ -648,8 +638,7 @@ impl SharePartition {
         self.advance_start_offset();
     }
 
-    /// Moves the start offset to the new beginning of the log, because the records before it no
-    /// longer exist.
+    /// Advances the start offset to the new log start offset.
     pub(crate) fn advance_log_start_offset(&mut self, settings: &ShareSettings, log_start_offset: i64) {
         if log_start_offset <= self.start_offset {
             return;
@@ -701,8 +690,7 @@ fn state_batch(first_offset: i64, run: &Run) -> StateBatch {
     StateBatch { first_offset, last_offset: run.last_offset, delivery_state: run.state.code(), delivery_count: run.delivery_count }
 }
 
-/// Returns the state of a record that a member gives back. If the record was already delivered as
-/// often as allowed, it does not become available again.
+/// Returns the state of a released record: available, unless it has reached the delivery limit.
 fn available_or_archived(settings: &ShareSettings, delivery_count: i16) -> RecordState {
     if delivery_count >= settings.max_delivery_count {
         undeliverable(settings, Cause::DeliveryCountExceeded)

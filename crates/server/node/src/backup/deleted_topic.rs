@@ -13,7 +13,7 @@ use ottla_tiered_storage::backup::topic::{self, Prepare, Progress};
 use ottla_tiered_storage::backup::{Store, replicas};
 use ottla_wire::common::uuid::Uuid;
 
-/// Begins the work unless it is under way or done, and says how far it is.
+/// Starts building the logs unless already started, and returns the progress.
 pub(crate) fn prepare(broker: &Arc<Broker>, request: Prepare) -> Progress {
     let refusal = |reason: &str| Progress { failure: Some(reason.to_owned()), ready_in_epoch: None };
     let Some(backups) = broker.backups.clone() else { return refusal("it lacks remote.backup.enable=true") };
@@ -24,7 +24,7 @@ pub(crate) fn prepare(broker: &Arc<Broker>, request: Prepare) -> Progress {
     let has_logs = !logs_of(broker, topic_id).is_empty();
     let mut prepared = backups.prepared();
     match prepared.get(&topic_id).cloned() {
-        // The next request begins again.
+        // Report the failure once. The next request retries.
         Some((_, progress)) if progress.failure.is_some() => {
             prepared.remove(&topic_id);
             return progress;

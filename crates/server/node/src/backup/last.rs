@@ -23,19 +23,19 @@ use super::rounds::{Rounds, is_compacted, position};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const OWNER_CHECKS: u32 = 8;
-/// No client is left that the backups could slow down.
+/// The number of logs backed up concurrently. High, because no clients are left to slow down.
 const LOGS_AT_ONCE: usize = 16;
 /// How long a start waits for the bucket.
 const START_PATIENCE: Duration = Duration::from_secs(2);
 const TOO_SLOW: &str = "it takes longer than remote.backup.shutdown.timeout.ms allows";
 
-/// Tells the bucket that the last stop was not the end, before clients can write. It needs no check of
-/// the owner, because it only makes a restore more cautious.
+/// Removes this broker's clean-shutdown record from the bucket before clients can write. This needs
+/// no ownership check, because it only makes a restore more cautious.
 pub(crate) async fn take_back(storage: RemoteStorage, cluster_id: String, broker_id: i32) {
     let forgotten = timeout(START_PATIENCE, cluster::forget_stop(&Store::new(storage), &cluster_id, broker_id)).await;
     // The first round has the same effect, and warns if it fails too.
     if !matches!(forgotten, Ok(Ok(()))) {
-        debug!("the bucket has not heard of this start yet");
+        debug!("could not record this broker start in the bucket yet");
     }
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct LastBackup {
 }
 
 impl LastBackup {
-    /// Takes the first step, in at most half of the time. Returns `None` if there is no second.
+    /// Runs the upload step in at most half the timeout. Returns `None` if no backup can follow.
     pub(crate) async fn prepare(broker: &Arc<Broker>) -> Option<LastBackup> {
         let rounds = Rounds::of(broker)?;
         let (limit, begun) = (rounds.backups.config.shutdown_timeout, Instant::now());
@@ -69,7 +69,7 @@ impl LastBackup {
         Some(LastBackup { before: broker.image(), time_left: limit.saturating_sub(begun.elapsed()), rounds })
     }
 
-    /// Takes the second step. The rounds must have ended, and the logs must no longer change.
+    /// Stores the final backup. Periodic backups must have stopped, and logs must no longer change.
     pub(crate) async fn make(self) {
         match timeout(self.time_left, self.store_all()).await.unwrap_or_else(|_| Err(TOO_SLOW.to_owned())) {
             Ok(()) => info!("made a last backup"),
@@ -140,7 +140,7 @@ impl LastBackup {
     }
 }
 
-/// The check may need a topic whose leader is stopping too, and is being replaced.
+/// Checks bucket ownership with retries, as it may need a topic whose leader is stopping too.
 async fn check_owner(rounds: &Rounds) -> Result<(), String> {
     for _ in 1..OWNER_CHECKS {
         if rounds.tiering.still_owns_bucket().await.is_ok() {
@@ -173,14 +173,14 @@ struct Upload {
 }
 
 impl Upload {
-    /// Only a topic with `remote.upload.interval.ms` has agreed to segments that are not full.
+    /// Returns the pending upload. Only topics with `remote.upload.interval.ms` allow early rolls.
     fn of(partition: &Arc<Partition>, log: &Log) -> Option<Upload> {
         let config = log.tier_config().filter(|it| it.upload_interval_ms >= 0 && !it.copy_disable)?;
         let is_delayed = config.copy_lag_ms != 0 && config.copy_lag_bytes != 0;
         (!is_delayed).then(|| Upload { partition: Arc::clone(partition), end_offset: log.log_end_offset(), is_rolled: false })
     }
 
-    /// Closes the active segment when its turn has come. Returns false when all is done.
+    /// Rolls the active segment once earlier ones are uploaded. Returns false when finished.
     fn advance(&mut self) -> bool {
         let Some(log) = self.partition.leader_log(-1).ok().filter(|_| !self.partition.is_stalled()) else { return false };
         let is_uploaded = log.log_start_offset().max(log.highest_remote_offset().map_or(0, |offset| offset + 1)) >= self.end_offset;
@@ -189,7 +189,7 @@ impl Upload {
     }
 }
 
-/// Returns when the tasks of tiering have uploaded what the leaders have now. `waiting` has the rest.
+/// Waits until the led partitions' current records are uploaded. `waiting` holds those pending.
 async fn upload(rounds: &Arc<Rounds>, waiting: &mut Vec<Upload>) {
     *waiting = rounds.each_log(|_, partition, log| Upload::of(partition, log)).await;
     while !waiting.is_empty() {

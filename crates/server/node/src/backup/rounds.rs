@@ -27,11 +27,11 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The least time between two backups of the metadata while topics come and go.
+/// The minimum interval between metadata backups while topics are created or deleted.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The most time until what has failed is tried again.
+/// The maximum delay before a failed backup is retried.
 const RETRY: Duration = Duration::from_secs(5);
-/// So many logs of users are backed up at once, and as many of the coordinators.
+/// The maximum number of concurrent log backups, for user and coordinator topics each.
 const LOGS_AT_ONCE: usize = 4;
 
 pub(super) struct Rounds {
@@ -43,7 +43,7 @@ pub(super) struct Rounds {
     of_coordinators: Semaphore,
 }
 
-/// A log needs no backup while this stays the same. Its size shows a compaction.
+/// A log's state for change detection. The size reveals a compaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Mark {
     topic_id: Uuid,
@@ -53,7 +53,7 @@ struct Mark {
     size_bytes: u64,
 }
 
-/// Runs until it is dropped.
+/// Runs periodic backups until the future is dropped.
 pub(crate) async fn run(broker: Arc<Broker>) {
     let Some(rounds) = Rounds::of(&broker) else { return };
     tokio::join!(rounds.metadata(), rounds.positions(), rounds.logs());
@@ -64,7 +64,7 @@ fn is_secret(config: &ConfigRecord) -> bool {
     config.resource_type == ConfigResourceType::Broker.code() && may_be_secret(&config.name) && !validation_backup::is_backup(&resource())
 }
 
-/// Returns a number that changes when a topic or a partition comes or goes, or tiering is switched.
+/// Returns a fingerprint of the set of topics and partitions, and of which are tiered.
 fn shape(image: &MetadataImage) -> i64 {
     image.topics.iter().fold(0, |sum: i64, topic| {
         let (high, low) = topic.id.halves();
@@ -105,7 +105,7 @@ impl Rounds {
     }
 
     async fn metadata(self: &Arc<Self>) {
-        // The image in the bucket, and when the next deleted topic's backup is to go.
+        // The image in the bucket, and when the next deleted topic's backup expires.
         let mut stored: Option<(Arc<MetadataImage>, i64)> = None;
         let mut checked_at = Instant::now();
         loop {
@@ -135,7 +135,7 @@ impl Rounds {
         Err("the bucket has later metadata than this broker; if an earlier cluster had the same id, use another prefix".to_owned())
     }
 
-    /// Returns `None` if the bucket has later metadata.
+    /// Uploads the metadata. Returns `None` if the bucket has newer metadata.
     pub(super) async fn offer_metadata(self: &Arc<Self>) -> Result<Option<(Arc<MetadataImage>, i64)>, String> {
         let (this, image) = (Arc::clone(self), self.broker.image());
         let copy = Arc::clone(&image);
@@ -153,7 +153,7 @@ impl Rounds {
         Ok(metadata)
     }
 
-    /// Returns what `look` sees in the replicas of this broker whose disks answer.
+    /// Applies `look` to each replica whose disk is not stalled, and collects the results.
     pub(super) async fn each_log<T: Send + 'static>(self: &Arc<Self>, look: fn(&Rounds, &Arc<Partition>, &Log) -> Option<T>) -> Vec<T> {
         let this = Arc::clone(self);
         let seen = spawn_blocking(move || {
@@ -192,7 +192,7 @@ impl Rounds {
             .map_err(|error| error.to_string())
     }
 
-    /// Returns the mark of a log that this broker backs up.
+    /// Returns a log's fingerprint if this broker backs it up.
     fn mark(&self, partition: &Partition, log: &Log) -> Option<Mark> {
         let topic = &partition.topic_partition().topic;
         (partition.is_leader() && is_compacted(topic, log) && log.log_end_offset() > 0 && !self.is_withheld(topic)).then(|| Mark {
@@ -247,8 +247,8 @@ impl Rounds {
         partition.log().ok().map(|log| log.high_watermark())
     }
 
-    /// A schema cannot wait for the interval. If its records reached the bucket without it, a restored
-    /// registry would give their id to another schema.
+    /// Waits for a new schema, to back it up at once. If its records reached the bucket without it,
+    /// a restored registry would give their id to another schema.
     async fn until_new_schema(&self, known_end: Option<i64>) {
         sleep(PAUSE).await;
         while self.schemas_end() == known_end {
@@ -269,7 +269,7 @@ impl Rounds {
     }
 }
 
-/// The share coordinator compacts its topic by itself.
+/// Also true for the share coordinator's topic, which that coordinator compacts itself.
 pub(super) fn is_compacted(topic: &str, log: &Log) -> bool {
     log.config().cleanup_policy.compact || topic_name::is_internal(topic)
 }
@@ -279,7 +279,7 @@ pub(super) fn position(partition: &Partition, log: &Log) -> Position {
     Position {
         topic_id: partition.topic_id(),
         partition: name.partition,
-        // A follower that lags must not outrank what a former leader has stored.
+        // Use the log's own epoch, so that a lagging follower cannot supersede a leader's position.
         leader_epoch: log.latest_epoch().unwrap_or(0),
         log_start_offset: log.log_start_offset(),
         high_watermark: log.high_watermark(),

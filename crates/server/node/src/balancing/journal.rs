@@ -1,4 +1,4 @@
-//! Tells the node's log and the status what the balancer's rounds have done. It says each thing once.
+//! Reports the balancer's actions to the log and the status, without repeating itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tracing::{info, warn};
 pub(super) struct Journal {
     node: Arc<Node>,
     begun: BTreeMap<Name, Begun>,
-    /// The reasons for the moves that it has last advised.
+    /// The reasons for the most recently recommended moves.
     advised: BTreeSet<Reason>,
     notes: Vec<String>,
 }
@@ -40,17 +40,18 @@ impl Journal {
                 Event::GivenUp(_, cause) => *dropped.entry(cause).or_default() += 1,
                 Event::Stalled { name, needs } => {
                     let problem = format!(
-                        "it has gained nothing for 10 minutes, while producers write {}/s to the partitions that share its throttle; \
-                         set balancer.throttle.bytes.per.second and any rate of the brokers' own well above that, or else see 'ottla health'",
+                        "it has made no progress for 10 minutes, while producers write {}/s to the partitions that share its \
+                         throttle; set balancer.throttle.bytes.per.second and any rate of the brokers' own well above that, or else \
+                         see 'ottla health'",
                         HumanBytes(needs)
                     );
                     warn!(partition = %name, "a move of the balancer has stalled: {problem}");
                     self.begun.entry(name).and_modify(|it| it.problem = Some(problem));
                 }
                 Event::Hindered(it) if is_blocking(&it) && rules.acts() => {
-                    warn!("the balancer cannot mend all: {}", with_advice(it.to_string(), it.cause));
+                    warn!("the balancer cannot repair everything: {}", with_advice(it.to_string(), it.cause));
                 }
-                Event::Hindered(it) if rules.acts() => info!("the balancer leaves something as it is: {it}"),
+                Event::Hindered(it) if rules.acts() => info!("the balancer leaves a condition unchanged: {it}"),
                 Event::Hindered(_) => {}
             }
         }
@@ -63,7 +64,7 @@ impl Journal {
         let (since_ms, copied) = known.map_or((now_ms, 0), |it| (it.since_ms, it.copied));
         match &problem {
             Some(problem) => warn!(partition = %one.name, reason = %one.reason, "the balancer has abandoned a move, because {problem}"),
-            // The controller's own lines tell of the leaders, of which a plan may change thousands.
+            // The controller already logs leader changes, and a plan may have thousands.
             None if one.copies.is_empty() => {}
             None => info!(partition = %one.name, bytes = one.bytes(), elapsed_ms = now_ms - since_ms, "the balancer has finished a move"),
         }
@@ -71,7 +72,7 @@ impl Journal {
         self.node.balancer_status.shown().add_ended(Begun { one, since_ms, copied, problem }, now_ms, self.node.clock.now_ms());
     }
 
-    /// Shows the balancer as it is after a round.
+    /// Publishes the balancer's status after a round.
     pub(super) fn show(&mut self, balancer: &Balancer, rules: Rules, notes: Vec<String>) {
         let (now_ms, mut known) = (self.node.clock.monotonic_ms(), std::mem::take(&mut self.begun));
         for (one, copied) in balancer.running() {

@@ -1,16 +1,12 @@
-//! The balancer of the active controller, which heals the cluster and evens it out. The crate `balance`
-//! decides; this folder gives it the cluster and does what it asks for.
+//! Runs the self-healing and rebalancing of the active controller. `ottla-balance` makes the plans;
+//! this module supplies the cluster state and executes them.
 //!
-//! | File | Job |
-//! |---|---|
-//! | [`rounds`] | runs the balancer while this node is the active controller |
-//! | `survey` | describes the cluster to it |
-//! | `throttles` | finds the throttles that its moves need |
-//! | `journal`, [`status`] | tell operators what it does |
-//! | [`desk`], [`reporter`], [`poll`] | the controller's and the broker's end of their exchange, and its messages |
+//! [`rounds`] is the main loop, `survey` builds its cluster model, `throttles` computes replication
+//! throttles, and `journal` reports to operators. [`reporter`] is the broker side. The long-poll
+//! registry and the status are in `ottla-control-plane`.
 //!
 //! Invariant: healing needs only the metadata. Invariant: no plan is made on the quorum's thread.
-//! Invariant: all that outlasts a controller is in Kafka's own records, so a cluster may be mixed.
+//! Invariant: persistent state uses only Kafka's own records, so mixed clusters work.
 
 mod journal;
 pub(crate) mod reporter;

@@ -1,5 +1,4 @@
-//! Polls the active controller for the balancer's orders, carries them out, and reports the broker's
-//! directories.
+//! Long-polls the controller for balancer commands, runs them, and reports the log directories.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,13 +23,13 @@ use tokio::time::{sleep, timeout};
 use crate::handlers::{alter_replica_log_dirs, describe_log_dirs};
 
 const RETRY: Duration = Duration::from_secs(1);
-/// How long an order waits for the metadata that it has overtaken. The report is still in time after that.
+/// How long a command waits for the metadata it depends on. Short enough to report in time.
 const METADATA_WITHIN: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped, or the quorum has ended.
 pub(crate) async fn run(broker: Arc<Broker>) {
     let (deletes_strays, mut last_order) = watch::channel(None);
-    // This asks other brokers and deletes files, for which no report may wait.
+    // Runs separately, so that its requests and file deletions do not delay reports.
     let delete_strays = async {
         while last_order.changed().await.is_ok() {
             broker.replicas.delete_replaced_strays(|| comparison_rate(&broker.image(), (*last_order.borrow())?)).await;
@@ -52,12 +51,12 @@ async fn follow_leader(broker: &Arc<Broker>, deletes_strays: &watch::Sender<Opti
             has_ended = async { leader.wait_for(|now| *now != known).await.is_err() } => if has_ended { return },
             () = serve(broker, &known, deletes_strays) => {}
         }
-        // The next controller's file may not allow it, and one without a balancer sends no order.
+        // Stop deleting strays: the next controller may forbid it, or have no balancer at all.
         deletes_strays.send_replace(None);
     }
 }
 
-/// Serves one leader of the quorum, and never returns.
+/// Polls one quorum leader for commands. Never returns.
 async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &watch::Sender<Option<i32>>) {
     let mut report = None;
     loop {
@@ -80,13 +79,13 @@ async fn serve(broker: &Arc<Broker>, leader: &QuorumLeader, deletes_strays: &wat
                 report = spawn_blocking(move || carry_out(&broker, order, lags)).await.ok();
             }
             Err(ErrorCode::UnsupportedVersion) => std::future::pending().await,
-            // The heartbeats tell the log of trouble with the controller.
+            // The heartbeat task already logs controller failures.
             Err(_) => sleep(RETRY).await,
         }
     }
 }
 
-/// `lags` says that the broker lacks the order's metadata, so a move would begin without its throttle.
+/// Executes a command. `lags` means its metadata is missing, so a move would start unthrottled.
 fn carry_out(broker: &Broker, order: Order, lags: bool) -> Report {
     let mut error_codes = Vec::new();
     for (name, path) in &order.directories {

@@ -26,18 +26,16 @@ use super::journal::Journal;
 use super::survey;
 use super::throttles::{self, Needs};
 
-/// The time after a round that has begun moves. A change of leaders ends in the next round.
+/// The pause after a round that started moves. Leader changes complete in the next round.
 const SHORT_PAUSE: Duration = Duration::from_millis(200);
-/// The least pause for each partition while some move, and while none do. So a large cluster is asked
-/// less often.
+/// The minimum pause per partition, with and without active moves: large clusters poll less often.
 const BUSY_PAUSE_EACH: Duration = Duration::from_micros(20);
 const IDLE_PAUSE_EACH: Duration = Duration::from_millis(1);
-/// Smaller strays get no note.
+/// The minimum size of stray logs that is reported to the operator.
 const NOTEWORTHY_BYTES: u64 = 1 << 20;
 /// A round that takes longer is shown as stalled.
 const OVERDUE: Duration = Duration::from_secs(60);
 
-/// Runs until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
     let (mut leader, mut shutdown) = (node.controller.leader(), node.shutdown_signal());
     loop {
@@ -55,7 +53,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
 }
 
-/// What a round must not wait for: the settings, and each broker's epoch, state and directories.
+/// The state whose change triggers a round: settings, and brokers' epochs, states and directories.
 type Outline = (StoredSettings, Vec<(i32, i64, bool, Vec<Uuid>, Option<Vec<Uuid>>)>);
 
 fn outline(image: &MetadataImage) -> Outline {
@@ -107,7 +105,7 @@ impl Rounds {
         Duration::from_millis(self.node.clock.monotonic_ms())
     }
 
-    /// Says when the next round begins at the latest.
+    /// Publishes the deadline for the next round.
     fn expect_round(&self, pause: Duration) {
         let overdue_at = self.now().saturating_add(pause).saturating_add(OVERDUE);
         self.node.balancer_status.shown().overdue_at_ms = Some(millis(overdue_at));
@@ -115,7 +113,7 @@ impl Rounds {
 
     async fn run(mut self) {
         self.expect_round(Duration::ZERO);
-        // A step that changes nothing is answered when this node has published all of earlier epochs.
+        // A no-op step completes once this node has published all records of earlier epochs.
         while self.node.controller.balance(BalancerStep::Throttle(Throttles::default())).await.is_err() {
             sleep(SHORT_PAUSE).await;
         }
@@ -141,7 +139,7 @@ impl Rounds {
         }
     }
 
-    /// Forgets all but the settings. The marks bring the moves back.
+    /// Resets all state but the settings. Active moves are recovered from their throttle markers.
     fn start_over(&mut self) {
         (self.balancer, self.meter) = Default::default();
         self.balancer.configure(self.config.timers, self.config.rules);
@@ -219,8 +217,8 @@ impl Rounds {
         self.node.controller.balance(step).await.map_err(|code| format!("the controller answers {}", code.name()))
     }
 
-    /// Gives all moves their throttles, and removes the others. Returns notes for the operator, and the
-    /// topics that have refused.
+    /// Sets the throttles of all moves and removes stale ones. Returns notes for the operator, and
+    /// the topics whose throttle was rejected.
     async fn throttle(
         &self,
         reports: &BTreeMap<i32, Report>,
@@ -233,11 +231,11 @@ impl Rounds {
             return Ok((notes, BTreeMap::new()));
         }
         let refused = self.step(BalancerStep::Throttle(changes)).await?.unthrottled;
-        notes.extend(refused.iter().map(|(topic, why)| format!("the topic {topic} takes no throttle, because {why}")));
+        notes.extend(refused.iter().map(|(topic, why)| format!("the topic {topic} cannot be throttled, because {why}")));
         Ok((notes, refused))
     }
 
-    /// The balancer asks again if this has no effect.
+    /// Moves replicas back to the given directories. The balancer retries if this has no effect.
     async fn take_back(&self, replicas: Vec<(Name, i32, String)>) {
         let mut orders = BTreeMap::<i32, Vec<(Name, String)>>::new();
         replicas.into_iter().for_each(|(name, id, path)| orders.entry(id).or_default().push((name, path)));
@@ -251,7 +249,7 @@ impl Rounds {
         self.journal.end(one, Some(why));
     }
 
-    /// Tells the brokers the directories of the copies. Returns the moves that can begin.
+    /// Sends brokers the target directories of new replicas. Returns the moves that can start.
     async fn prepare(&mut self, moves: Vec<Move>, unthrottled: &BTreeMap<String, String>) -> Vec<Move> {
         if self.stored != Some(stored_settings(&self.node.image())) {
             moves.iter().for_each(|one| self.balancer.withdraw(&one.name));
@@ -260,7 +258,7 @@ impl Rounds {
         let (mut refusals, mut orders) = (BTreeMap::<Name, String>::new(), BTreeMap::<i32, Vec<(Name, String)>>::new());
         for one in moves.iter().filter(|one| !one.copies.is_empty()) {
             match unthrottled.get(&*one.name.topic) {
-                Some(why) => _ = refusals.insert(one.name.clone(), format!("the topic takes no throttle: {why}")),
+                Some(why) => _ = refusals.insert(one.name.clone(), format!("the topic cannot be throttled: {why}")),
                 None => {
                     for (id, path) in one.copies.iter().filter_map(|copy| Some((copy.broker, copy.directory.clone()?))) {
                         orders.entry(id).or_default().push((one.name.clone(), path));
@@ -271,8 +269,8 @@ impl Rounds {
         let reports = if orders.is_empty() { BTreeMap::new() } else { self.ask(orders.clone()).await };
         for (id, directories) in orders {
             for (at, (name, path)) in directories.into_iter().enumerate() {
-                // A broker that has no replica yet says so, and remembers the directory for it. One that is
-                // late may still carry out its order, so that move keeps its marks.
+                // A broker without the replica returns an error, but remembers the directory. One
+                // that timed out may still run the command, so that move keeps its markers.
                 let code =
                     reports.get(&id).and_then(|it| it.error_codes.get(at)).map_or(ErrorCode::None, |code| ErrorCode::from_code(*code));
                 if !matches!(code, ErrorCode::None | ErrorCode::ReplicaNotAvailable) {
@@ -288,7 +286,7 @@ impl Rounds {
         ready
     }
 
-    /// If this fails, the moves may have begun or not. They keep their marks until the metadata says.
+    /// Submits moves and elections. On failure, moves keep their markers: they may have begun.
     async fn change(&mut self, cancel: &[Name], begin: Vec<Move>, elect: Vec<Name>) -> Result<(), String> {
         let step = BalancerStep::Move {
             cancel: self.balancer.running().filter(|(one, _)| cancel.contains(&one.name)).map(|(one, _)| reassignment(one)).collect(),

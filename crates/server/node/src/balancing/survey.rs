@@ -16,7 +16,7 @@ use ottla_wire::internal::Collect;
 /// The brokers that move each partition between their directories.
 type Shifts<'a> = BTreeMap<(&'a str, i32), Vec<i32>>;
 
-/// `min_isr` is this node's default. `meter` learns the offsets of the leaders.
+/// Builds the cluster model. `min_isr` is this node's default; `meter` is fed the leaders' offsets.
 pub(super) fn cluster(
     (image, reports): (&MetadataImage, &BTreeMap<i32, Report>),
     config: &BalancerConfig,

@@ -12,7 +12,7 @@ use ottla_controller::balancer::Throttles;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_wire::internal::Collect;
 
-/// What stands before the broker in the entry for a move between its directories.
+/// The prefix of the broker id in a throttle entry that marks a move between log directories.
 const OF_SHIFT: &str = "0";
 
 /// Returns each broker that sends or receives a copy of a move.
@@ -38,8 +38,7 @@ fn own_rates(image: &MetadataImage) -> impl Iterator<Item = (i32, &'static str)>
     })
 }
 
-/// Returns the broker of an entry if it may still move that replica between its directories. Only its
-/// report can tell.
+/// Returns an entry's broker if it has not reported, and so may still be moving that replica.
 fn unreported_shift(image: &MetadataImage, reports: &BTreeMap<i32, Report>, topic: &str, entry: &str) -> Option<i32> {
     let (partition, id) = marks::numbers(entry).filter(|_| entry.split_once(':').is_some_and(|(_, id)| marks::mark(id) == OF_SHIFT))?;
     let has_reported = image.cluster.is_active(id) && reports.get(&id).is_some_and(|it| !it.directories.is_empty());
@@ -57,7 +56,7 @@ pub(super) struct Needs<'a> {
     pub(super) do_others_move: bool,
 }
 
-/// Returns the changes, and a note on each rate of somebody else that counts instead of the balancer's.
+/// Returns the throttle changes, and a note for each foreign rate that overrides the balancer's.
 pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, needs: &Needs<'_>) -> (Throttles, Vec<String>) {
     let (mut changes, mut rates, mut notes) = (Throttles::default(), BTreeSet::new(), Vec::new());
     for one in needs.moves.iter().filter(|one| image.topics.topic(&one.name.topic).is_some()) {
@@ -79,7 +78,7 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, Report>, ne
             changes.lists.remove(&key);
         }
     }
-    // Somebody else's moves may rely on the rates.
+    // Reassignments that others started may rely on the rates.
     changes.rates.extend(own_rates(image).filter(|rate| !needs.do_others_move && !rates.contains(rate)).map(|rate| (rate, None)));
     let wanted = format!("{OF_CONTROLLER}{}", needs.bytes_per_second);
     for (id, name) in rates {

@@ -11,8 +11,7 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
-/// The number of host names that this handler looks up for one request. Real requests name far
-/// fewer; the limit bounds the work that a malicious one can cause.
+/// The maximum DNS lookups per request, which bounds the work that a malicious one can cause.
 const MAX_LOOKUPS: usize = 64;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {

@@ -1,5 +1,5 @@
-//! AlterPartition, versions 2-3: the leader of partitions asks for other in-sync replicas. The
-//! controller decides. Source: `ControllerApis.handleAlterPartitionRequest`.
+//! AlterPartition, versions 2-3: a partition leader requests an ISR change. The controller decides.
+//! Source: `ControllerApis.handleAlterPartitionRequest`.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

@@ -2,7 +2,7 @@
 //! The group must have no members (KIP-932). Source:
 //! `KafkaApis.handleAlterShareGroupOffsetsRequest`.
 //!
-//! Differs: Kafka tells the id of a topic that the client may not read, and so that it exists.
+//! Differs: Kafka returns the id of an unauthorized topic, which reveals that it exists.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! AssignReplicasToDirs, version 0: a broker reports in which log directories its replicas are. The
 //! controller decides. Source: `ControllerApis.handleAssignReplicasToDirs`, KIP-858.
 //!
-//! Differs: a request without directories can ask what the balancer wants of the broker ([`Poll`]).
+//! Differs: a request without directories can long-poll for balancer commands ([`Poll`]).
 
 use ottla_control_plane::balancing::poll::Poll;
 use ottla_data_plane::context::Node;

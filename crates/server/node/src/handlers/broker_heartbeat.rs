@@ -9,7 +9,7 @@ use ottla_wire::protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResp
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
     let broker_id = request.broker_id;
-    // A broker whose response waits for a slow commit is alive too.
+    // Record liveness first, because the response may wait for a slow commit.
     let is_registered = node.image().cluster.broker(broker_id).is_some_and(|broker| broker.epoch == request.broker_epoch);
     if is_registered {
         node.heartbeat_connections.heard(broker_id, &ctx.connection);

@@ -2,8 +2,7 @@
 //! controller decides everything, and also refuses names that appear twice and the name of the
 //! metadata log. Source: `ControllerApis.createTopics`.
 //!
-//! When the client receives the response, this broker already serves the new partitions that it
-//! leads.
+//! By the time of the response, this broker serves the new partitions that it leads.
 
 use ottla_controller::api_error::ApiError;
 use ottla_controller::topics::{failed, repeated};
@@ -21,7 +20,7 @@ use ottla_wire::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 /// From this version on the controller refuses a client that has used up its quota (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 6;
 
-/// A restore names the id of the topic, and so could reach the records of any deleted one.
+/// Returns whether this is a restore, which names a topic id and so can expose any deleted topic.
 pub(super) fn is_restore(topic: &CreatableTopic) -> bool {
     topic.configs.iter().any(|config| config.name == Commit::CONFIG)
 }

@@ -4,8 +4,8 @@
 //! For a share group, the share coordinator first deletes the group's state. If it cannot delete
 //! all of it, the group stays.
 //!
-//! Version 3 has room for a message. Kafka fills it only when it cannot remove the description of a
-//! streams group's topology from its plugin.
+//! Version 3 has an error message field. Kafka fills it only when it cannot remove the description
+//! of a streams group's topology from its plugin.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -85,7 +85,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     DeleteRecordsResponse { topics, ..Default::default() }
 }
 
-/// Also logs the rule, because the response has no place for a message.
+/// Returns whether the topic is deletion-protected. Logs why, as the response has no message.
 fn is_protected(broker: &Broker, topic: &str) -> bool {
     let checked = broker.config().topic_policy.check_loss(topic, "its records cannot be deleted");
     checked.map_err(|refusal| tracing::warn!("refused DeleteRecords: {}", refusal.message.unwrap_or_default())).is_err()

@@ -42,7 +42,7 @@ fn take_denied(access: Access<'_>, image: &MetadataImage, request: &mut DeleteTo
         let allowed = match name {
             Some(name) if is_single && topic_id.is_zero() => check_name(access, image, &name).map_err(|error| (Some(name), error)),
             None if is_single && !topic_id.is_zero() => check_id(access, image, topic_id),
-            // The controller refuses these to everybody.
+            // The controller rejects these regardless of permissions.
             _ => Ok(()),
         };
         let Err((name, error)) = allowed else { return true };

@@ -1,8 +1,7 @@
 //! DescribeClientQuotas, versions 0-1: returns the quotas of the entities that match a filter.
 //! Source: `ClientQuotasImage.describe`.
 //!
-//! Differs: this broker sorts the entries by entity; Kafka returns them in the order of a hash
-//! table.
+//! Differs: entries are sorted by entity; Kafka returns them in hash table order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,8 +20,7 @@ const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_SPECIFIED: i8 = 2;
 
-/// The order of an entity's quotas in the response. Kafka's tool prints them in the order in which
-/// it receives them, so with this order it prints the same for both brokers.
+/// Kafka's order of an entity's quotas, so that its tool prints the same output for both brokers.
 const VALUE_ORDER: [&str; 4] = [REQUEST_PERCENTAGE, PRODUCER_BYTE_RATE, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE];
 
 pub(crate) async fn handle(

@@ -1,8 +1,7 @@
 //! DescribeConfigs, versions 1-4: returns the configs of topics, brokers, groups, client metrics
 //! subscriptions and loggers, and where each value comes from. Source: `ConfigHelper`.
 //!
-//! Differs: the descriptions of configs are short and our own, and null for configs that nobody
-//! sets by hand.
+//! Differs: config documentation is ottla's own, and null for configs never set by hand.
 
 use ottla_control_plane::config::describe;
 use ottla_data_plane::context::Node;

@@ -60,7 +60,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request:
     response
 }
 
-/// The size of a disk that does not answer is reported as unknown.
+/// Describes a log directory. The size of a stalled disk is reported as unknown.
 fn describe(dir: &LogDir, answers: bool, logs: &[&Arc<Log>], futures: &[&FutureReplica]) -> DescribeLogDirsResult {
     let log_dir = absolute(&dir.path);
     if !dir.online {
@@ -103,8 +103,7 @@ pub(crate) fn absolute(path: &Path) -> String {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }
 
-/// Returns the size of the volume that holds `path` and the space that this process may still use,
-/// in bytes.
+/// Returns the total and usable bytes of the volume that holds `path`.
 fn volume(path: &Path) -> Option<(i64, i64)> {
     let (total, usable) = fs::space(path).ok()?;
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);

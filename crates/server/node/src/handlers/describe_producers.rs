@@ -12,7 +12,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
-/// The text about an invalid name contains the name, and is repeated for each partition.
+/// Caps the invalid-topic error message, which quotes the name and repeats for each partition.
 const MAX_TEXT_CHARS: usize = 400;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DescribeProducersRequest) -> DescribeProducersResponse {
@@ -21,8 +21,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         let mut response = TopicResponse { name: topic.name, ..Default::default() };
         let found = check_topic(broker, ctx, &response.name);
         for partition_index in topic.partition_indexes {
-            // As in Kafka, an error that concerns the topic has a text, and one that concerns the
-            // partition has none.
+            // As in Kafka, topic errors have a message and partition errors do not.
             let producers = found.clone().and_then(|()| producers(broker, &response.name, partition_index).map_err(|code| (code, None)));
             response.partitions.push(match producers {
                 Ok(active_producers) => PartitionResponse { partition_index, active_producers, ..Default::default() },

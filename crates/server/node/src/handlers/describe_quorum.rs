@@ -22,7 +22,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeQ
     let Some(quorum) = node.controller.describe_quorum().await else {
         return DescribeQuorumResponse { error_code: ErrorCode::BrokerNotAvailable.code(), ..Default::default() };
     };
-    // Only the leader knows how far the others are. Without one, this node tells what it knows.
+    // Only the leader knows the replicas' progress. Without a leader, return the local view.
     if quorum.leader_id >= 0
         && ctx.listener_kind == ListenerKind::Broker
         && let Some(response) = node.controller.on_behalf_of(ctx).forward(&request).await
@@ -30,8 +30,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeQ
         return response;
     }
     if quorum.state != "leader" && ctx.listener_kind == ListenerKind::Controller {
-        // A broker that has forwarded the request looks for the active controller after
-        // NOT_CONTROLLER only.
+        // A forwarding broker rediscovers the active controller only on NOT_CONTROLLER.
         let error = if ctx.forwarded.is_some() { ErrorCode::NotController } else { ErrorCode::NotLeaderOrFollower };
         return refusal(&request, ctx.api_version, error);
     }

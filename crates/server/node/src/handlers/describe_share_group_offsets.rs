@@ -120,15 +120,14 @@ fn without_offset(partition_index: i32) -> DescribeShareGroupOffsetsResponsePart
 
 /// Returns the group's state in a partition, or `None` if it has none.
 async fn read_summary(broker: &Broker, key: &SharePartitionKey) -> Option<StateSummary> {
-    // The topic of the states is created with the first share group. Without the topic there is no
-    // state to ask for.
+    // The state topic is created with the first share group, so without it there is no state.
     if !broker.share_coordinator.topic_exists() {
         return None;
     }
     broker.share_persister.read_summary(key).await.ok()
 }
 
-/// Describes the partitions of a topic. Their leaders know where they end.
+/// Describes a topic's partitions, with the lag computed from their leaders' end offsets.
 async fn with_lag(
     broker: &Broker,
     topic: &str,

@@ -30,7 +30,7 @@ async fn answer(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> 
         }
     })?;
     match reply.ok_or(ErrorCode::NotController)? {
-        // Without the length of the frame.
+        // Strip the frame's length prefix.
         Reply::Frame(frame) => Ok(EnvelopeResponse { response_data: Some(frame.to_bytes().slice(4..)), ..Default::default() }),
         Reply::Nothing | Reply::Close(_) => Err(ErrorCode::UnknownServerError),
     }

@@ -1,6 +1,6 @@
-//! Fetch, versions 4-18, on a controller's listener: returns what follows another node's copy of the
-//! metadata log. Sources: `KafkaRaftClient.handleFetchRequest`, KIP-595, KIP-630 (snapshots),
-//! KIP-1166 (the high watermark in the request).
+//! Fetch, versions 4-18, on a controller's listener: replicates the metadata log to another node.
+//! Sources: `KafkaRaftClient.handleFetchRequest`, KIP-595, KIP-630 (snapshots), KIP-1166 (the high
+//! watermark in the request).
 //!
 //! Only the leader answers with records, also those that are not committed yet. All others name the
 //! leader. If there is nothing new, the leader waits as long as the request allows.
@@ -23,8 +23,7 @@ use ottla_wire::protocol::records::Records;
 
 use crate::quorum_parts::leader_endpoint;
 
-/// The most that one response contains, whatever the request allows; a larger first batch is
-/// returned all the same.
+/// The maximum response size, whatever the request allows. A larger first batch is still returned.
 const MAX_BYTES: usize = 8 << 20;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchRequest) -> FetchResponse {

@@ -35,8 +35,8 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchSnap
     let id = SnapshotId { end_offset: asked.snapshot_id.end_offset, epoch: asked.snapshot_id.epoch };
     let part = match answered.answer.error {
         _ if !is_metadata_log => Err(ErrorCode::UnknownTopicOrPartition),
-        // Differs: Kafka sends it, and the other node fetches it again for ever. Here that node asks
-        // again which snapshot is the newest.
+        // Differs: Kafka sends a corrupt snapshot, which the other node refetches for ever. This
+        // error makes that node look up the latest snapshot again.
         ErrorCode::None if asked.position == 0 && node.controller.is_snapshot_damaged(Some(id)).await => Err(ErrorCode::SnapshotNotFound),
         ErrorCode::None => part(node, id, asked, request.max_bytes),
         error => Err(error),
@@ -54,8 +54,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchSnap
 
 /// Returns the part of a snapshot that a request asks for.
 fn part(node: &Node, id: SnapshotId, asked: &AskedPartition, max_bytes: i32) -> Result<PartitionSnapshot, ErrorCode> {
-    // The snapshot that ends at offset 0 is from the format step. The first leader has copied its
-    // content to the log.
+    // The snapshot at offset 0 is the bootstrap one, which the first leader copied to the log.
     let opened = if id.end_offset > 0 { node.controller.open_snapshot(id) } else { Ok(None) };
     let opened = opened.map_err(|error| {
         tracing::error!(%error, "a metadata snapshot cannot be read");

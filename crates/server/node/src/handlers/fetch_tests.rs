@@ -1,4 +1,4 @@
-//! Which partitions the requests of a session read, for each kind of news.
+//! Tests which partitions an incremental fetch reads after each kind of change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,7 +89,7 @@ impl Leader {
         self.partition(index).append_as_leader(&batch.finish().expect("a batch"), AppendOrigin::Client, 1).expect("appended");
     }
 
-    /// Returns the sessions of the follower and of a consumer, in which all partitions rest.
+    /// Returns a follower session and a consumer session, with all partitions idle.
     async fn sessions(&self) -> [Session<'_>; 2] {
         let session = |replica_id| Session { broker: self.server.broker(), replica_id, id: 0, epoch: 0 };
         let mut sessions = [session(FOLLOWER), session(-1)];
@@ -180,7 +180,7 @@ impl Session<'_> {
         let ctx = RequestContext {
             api: ApiKey::Fetch.api(),
             api_key: ApiKey::Fetch,
-            // Only the partitions know the topic, so a consumer must ask by its name.
+            // Only the replica manager's image has the topic, so a consumer must fetch by name.
             api_version: if self.replica_id == FOLLOWER { 15 } else { 12 },
             correlation_id: 0,
             client_id: None,
@@ -360,7 +360,7 @@ async fn a_follower_ends_its_wait_and_keeps_its_session() {
     let waiting = || FetchRequest { max_wait_ms: i32::MAX, ..request(&[]) };
     let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { hurry() });
     assert_eq!(fetched.read, NOTHING);
-    // The wish may overtake the request.
+    // The request for an early response may arrive before the fetch itself.
     hurry();
     assert_eq!(follower.send(waiting()).await.read, NOTHING);
     let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { leader.append(3) });

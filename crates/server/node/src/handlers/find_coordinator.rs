@@ -35,7 +35,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             let found = find(broker, ctx, request.key_type, &key, &mut may_create).await;
             let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
             let (node_id, host, port) = found.unwrap_or_else(|_| no_node());
-            // Kafka sends a text only if it refuses the whole request.
+            // Kafka sends a message only if it rejects the whole request.
             let is_of_key = [GROUP, TRANSACTION, SHARE].contains(&request.key_type) && error != ErrorCode::ClusterAuthorizationFailed;
             let error_message = Some(if is_of_key { String::new() } else { error.message().to_owned() });
             coordinators.push(Coordinator { key, node_id, host, port, error_code: error.code(), error_message, ..Default::default() });
@@ -54,7 +54,7 @@ fn no_node() -> (i32, String, i32) {
     (-1, String::new(), -1)
 }
 
-/// Clears `may_create` when it asks for the topic, so that a request does that only once.
+/// Finds one key's coordinator. Clears `may_create` once it has tried to create the topic.
 async fn find(
     broker: &Arc<Broker>,
     ctx: &RequestContext,

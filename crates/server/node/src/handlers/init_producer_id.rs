@@ -9,11 +9,9 @@
 //! - From version 3 on, a producer may name the identity that it continues. From version 4 on, a
 //!   fenced producer gets PRODUCER_FENCED; before, it gets INVALID_PRODUCER_EPOCH.
 //!
-//! Neither Kafka 4.3 nor this broker announces version 6, which has the fields of KIP-939, because
-//! it is not stable yet.
+//! As in Kafka 4.3, version 6 (KIP-939) is not advertised, because it is not stable yet.
 //!
-//! Differs: the audit log shows at INFO that an idempotent producer was refused; Kafka's only at
-//! TRACE.
+//! Differs: a denied idempotent producer is audit-logged at INFO; in Kafka only at TRACE.
 
 use std::sync::Arc;
 

@@ -18,7 +18,6 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use regex::Regex;
 
-/// The size limit of a compiled regular expression.
 const PATTERN_SIZE_LIMIT_BYTES: usize = 1 << 20;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ListTransactionsRequest) -> ListTransactionsResponse {
@@ -35,8 +34,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
                 Some(state) => {
                     states.insert(state);
                 }
-                // In Kafka a transactional id is in these states only for a moment. Here it never
-                // is.
+                // Transient states in Kafka, which never occur here.
                 None if ["Dead", "PrepareEpochFence"].contains(&name.as_str()) => {}
                 None => unknown_state_filters.push(name),
             }
@@ -59,8 +57,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
 
 /// Compiles an expression that must match a whole string.
 fn whole(pattern: &str) -> Result<Regex, regex::Error> {
-    // The pattern is first compiled alone, because the parentheses around it could make an invalid
-    // pattern valid, such as `)|(`.
+    // Compile it alone first: the wrapping parentheses could make a pattern such as `)|(` valid.
     let compile = |pattern: &str| regex::RegexBuilder::new(pattern).size_limit(PATTERN_SIZE_LIMIT_BYTES).build();
     compile(pattern)?;
     compile(&format!("^(?:{pattern})$"))

@@ -100,8 +100,7 @@ async fn fetch_group(
         access.hide(&mut response.topics, |topic| Resource::topic(&topic.name));
     }
     if by_id && all {
-        // The coordinator stores offsets by topic name. A deleted topic no longer has an id, so the
-        // response omits it.
+        // Offsets are stored by topic name. A deleted topic has no id, so it is omitted.
         response.topics.retain_mut(|topic| {
             topic.topic_id = image.topics.topic(&topic.name).map_or(Uuid::ZERO, |found| found.id);
             !topic.topic_id.is_zero()

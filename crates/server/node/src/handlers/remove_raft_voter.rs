@@ -1,5 +1,6 @@
-//! RemoveRaftVoter, version 0: takes a controller's vote away (KIP-853). The only voter of a quorum
-//! cannot be removed. Sources: `KafkaRaftClient.handleRemoveVoterRequest`, `RemoveVoterHandler`.
+//! RemoveRaftVoter, version 0: removes a controller from the voters (KIP-853). The only voter of a
+//! quorum cannot be removed. Sources: `KafkaRaftClient.handleRemoveVoterRequest`,
+//! `RemoveVoterHandler`.
 
 use ottla_data_plane::context::Node;
 use ottla_log::raft::reconfiguration::VoterChange;

@@ -1,5 +1,5 @@
-//! SaslAuthenticate, versions 0-2: refuses the request, because no login is due. `net::login` answers
-//! it during one. Source: `KafkaApis.handleSaslAuthenticateRequest`.
+//! SaslAuthenticate, versions 0-2: rejects the request outside authentication, which the data
+//! plane's `net::login` handles. Source: `KafkaApis.handleSaslAuthenticateRequest`.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

@@ -1,5 +1,5 @@
-//! SaslHandshake, versions 0-1: refuses the request, because no login is due. `net::login` answers
-//! it during one. Source: `KafkaApis.handleSaslHandshakeRequest`.
+//! SaslHandshake, versions 0-1: rejects the request outside authentication, which the data plane's
+//! `net::login` handles. Source: `KafkaApis.handleSaslHandshakeRequest`.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

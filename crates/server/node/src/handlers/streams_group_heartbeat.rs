@@ -68,7 +68,7 @@ fn create_topics(
     let status_code = StatusCode::MissingInternalTopics as i8;
     let missing = response.status.iter_mut().flatten().find(|status| status.status_code == status_code);
     let mut denied = broker.access(ctx).or_on_cluster(Create).take_denied(Create, &mut names, |name| Resource::topic(name));
-    // A topology has the configs of its topics, and any member may have written it.
+    // Any member controls a topology's topic configs, so check them for restore requests.
     let restores = topics.iter().filter(|topic| super::create_topics::is_restore(topic) && names.contains(&topic.name));
     denied.extend(restores.map(|topic| topic.name.clone()));
     if !denied.is_empty() {
@@ -79,8 +79,7 @@ fn create_topics(
         }
         return;
     }
-    // Errors are kept for two heartbeats: long enough to tell every member, and short enough to try
-    // again soon.
+    // Cache errors for two heartbeats: enough to reach every member, yet retry soon.
     let keep_ms = u64::try_from(broker.groups.streams_heartbeat_interval_ms(group_id)).unwrap_or(0) * 2;
     let topics = CreateTopicsRequest { topics, timeout_ms: broker.config().request_timeout_ms, ..Default::default() };
     broker.streams_topics.create(ctx, broker.quotas.topic_creation(ctx), topics, keep_ms);

@@ -1,5 +1,5 @@
-//! Vote, versions 0-2: decides whether this node would elect, or elects, another one as the leader
-//! of the quorum. Sources: `KafkaRaftClient.handleVoteRequest`, KIP-595, KIP-996 (pre-votes).
+//! Vote, versions 0-2: grants or denies a vote or pre-vote for quorum leader. Sources:
+//! `KafkaRaftClient.handleVoteRequest`, KIP-595, KIP-996 (pre-votes).
 
 use ottla_data_plane::context::Node;
 use ottla_log::raft::election::VoteAsked;

@@ -1,5 +1,5 @@
-//! What a node answers on the HTTP endpoint of `metrics.listener`, from the beginning of its start.
-//! [`ottla_service::metrics_port`] is the server.
+//! The node's metrics and health probes on `metrics.listener`, available from early startup.
+//! [`ottla_service::metrics_port`] is the HTTP server.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -120,7 +120,7 @@ impl endpoint::Observed for Observed {
             Failure::Connection(address, failure) => debug!(%address, "a metrics connection failed: {failure}"),
             Failure::Handshake(address, failure) => debug!(%address, "the TLS handshake of a metrics connection failed: {failure}"),
             Failure::TooLong(address) => debug!(%address, "a metrics connection took too long"),
-            Failure::Silent(address) => debug!(%address, "an idle metrics connection gave way to another"),
+            Failure::Silent(address) => debug!(%address, "closed an idle metrics connection to admit a new one"),
         }
     }
 }

@@ -1,15 +1,14 @@
-//! Decides whether a node is back, so that a rolling restart may stop the next one.
+//! The readiness probe: whether a node has caught up, so a rolling restart may stop the next one.
 //!
-//! Invariant: the answer depends only on what this node can make up for by itself. Otherwise a dead
-//! peer would keep it from becoming ready, and a supervisor that waits for this node would never
-//! start that peer.
+//! Invariant: readiness depends only on what this node can fix itself. Otherwise a dead peer would
+//! keep it unready, and a supervisor that waits for this node would never start that peer.
 //!
 //! Invariant: the reasons name no topic, because the probes need no login.
 
 use ottla_data_plane::context::Node;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
 
-/// Returns why the next node must not be stopped yet. The caller has checked that this one serves.
+/// Returns why this serving node is not ready, if it is not.
 pub(super) fn objection(node: &Node) -> Option<String> {
     if !node.controller.is_caught_up() {
         let has_leader = node.controller.leader().borrow().id >= 0;
@@ -33,7 +32,7 @@ fn of_replicas(image: &MetadataImage, broker_id: i32) -> Option<String> {
     match (behind, offline) {
         (0, 0) => None,
         (_, 0) => Some(format!("catching up: this broker is not in the ISR of {behind} of its partitions")),
-        _ => Some(format!("a log directory has failed, with {offline} of this broker's replicas: mend it, or move them to other brokers")),
+        _ => Some(format!("a log directory has failed, with {offline} of this broker's replicas: repair it, or move them to other brokers")),
     }
 }
 
@@ -57,7 +56,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the objection of broker 1 in a cluster with this one partition.
+    /// Returns why broker 1 is not ready in a cluster with this one partition.
     fn with(leader: i32, isr: &[i32], adding: &[i32]) -> Option<String> {
         let topic_id = Uuid::from_u128(1000);
         let topic = TopicRecord { name: "t".to_owned(), topic_id, ..Default::default() };

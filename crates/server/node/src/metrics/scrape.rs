@@ -25,13 +25,13 @@ const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 
 /// What a scrape reports on.
 pub(super) struct Subject<'a> {
-    /// `None` while the logs are loaded.
+    /// `None` while the logs are loading.
     pub(super) node: Option<&'a Node>,
     /// `None` until the broker serves, and on a node that is only a controller.
     pub(super) broker: Option<&'a Broker>,
-    /// That of the endpoint itself.
+    /// The TLS config of the metrics endpoint.
     pub(super) tls: Option<&'a ServerTls>,
-    /// Whether single partitions have series.
+    /// Whether to emit per-partition series.
     pub(super) per_partition: bool,
 }
 
@@ -65,7 +65,7 @@ fn readings(node: &Node, broker: Option<&Broker>) -> (Arc<Readings>, Arc<Reading
     (now, earlier)
 }
 
-/// Writes what a node has in each of its roles.
+/// Writes the metrics common to brokers and controllers.
 async fn of_node(out: &mut Exposition, node: &Node, serves: bool, now: &Readings, earlier: &Readings) {
     let quorum = tokio::time::timeout(QUORUM_PATIENCE, node.controller.describe_quorum()).await.ok().flatten();
     let image = node.image();
@@ -112,7 +112,6 @@ fn busy() -> Duration {
     (0..runtime.num_workers()).map(|worker| runtime.worker_total_busy_duration(worker)).sum()
 }
 
-/// Returns the value of a gauge that means yes or no.
 fn flag(is: bool) -> f64 {
     f64::from(u8::from(is))
 }

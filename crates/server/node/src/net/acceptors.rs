@@ -23,7 +23,7 @@ use super::endpoints::{self, Bound, Ports};
 use crate::node::start_error::StartError;
 
 struct Acceptors {
-    /// The part of the node to which the listeners lead.
+    /// The role, broker or controller, that serves the listeners' requests.
     role: Role,
     admissions: Arc<Admissions>,
     ports: Ports,
@@ -76,8 +76,8 @@ impl Acceptors {
         endpoints::open_one(endpoint, gate, config, &self.ports).await?.map(Bound::listen).transpose()
     }
 
-    /// Closes the listeners that only `old` has, and opens those that only `new` has. It tries again
-    /// with an added listener that stayed closed, because the change may have mended it.
+    /// Closes the listeners that only `old` has, and opens those that only `new` has. It tries
+    /// again with an added listener that stayed closed, because the change may have fixed it.
     async fn follow(&mut self, old: &BrokerConfig, new: &BrokerConfig) {
         let node = Arc::clone(self.role.node());
         let is_added =
@@ -89,8 +89,7 @@ impl Acceptors {
         for Endpoint { listener, .. } in old.listeners.iter().filter(is_own).filter(|endpoint| named(new, &endpoint.listener).is_none()) {
             info!("closing listener {listener}");
             if let Some(mut accepting) = self.open.remove(listener.as_str()) {
-                // This waits until the listener is closed, because a new one may need the same
-                // port.
+                // Wait for the close, as a new listener may need the port.
                 accepting.shutdown().await;
             }
             self.ports.remove(listener.as_str());

@@ -30,7 +30,6 @@ pub(crate) struct Bound<Socket = TcpListener> {
 }
 
 impl Bound<Reserved> {
-    /// Begins to take connections.
     pub(crate) fn listen(self) -> Result<Bound, StartError> {
         let Bound { name, kind, gate, sockets, port } = self;
         Ok(Bound { name, kind, gate, sockets: listen(sockets)?, port })
@@ -129,8 +128,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
     Ok(listeners)
 }
 
-/// Reserves `port` at every address of `host`. If another listener of this node uses the port, the
-/// error says so.
+/// Reserves `port` at every address of `host`. The error names a conflicting listener.
 async fn reserve(host: &str, port: u16, config: &BrokerConfig, others: &Ports) -> Result<(Vec<Reserved>, u16), StartError> {
     let failed = |source: io::Error| {
         let own = others.iter().find(|&(_, &taken)| taken == port).filter(|_| source.kind() == ErrorKind::AddrInUse);
@@ -145,7 +143,6 @@ async fn reserve(host: &str, port: u16, config: &BrokerConfig, others: &Ports) -
     Ok((listeners, port))
 }
 
-/// The addresses to which clients are told to connect.
 pub(crate) struct Advertised {
     pub(crate) brokers: Vec<image::Endpoint>,
     /// The first listener of `controller.listener.names`, if its port is open.

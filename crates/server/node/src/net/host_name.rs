@@ -23,8 +23,7 @@ pub(crate) async fn canonical() -> String {
     let host_name = of_machine();
     let (sender, receiver) = oneshot::channel();
     let name = host_name.clone();
-    // The lookup has a thread of its own, because it cannot be cancelled and the runtime would wait
-    // for it.
+    // A dedicated thread, as the lookup cannot be cancelled and would block runtime shutdown.
     std::thread::spawn(move || sender.send(canonical_name(&name, addresses_of, name_of)));
     match tokio::time::timeout(PATIENCE, receiver).await {
         Ok(Ok(Some(canonical))) => canonical,

@@ -42,7 +42,7 @@ pub(crate) fn host_and_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// A socket that keeps its port from other programs, and takes no connections until it listens.
+/// A bound socket that reserves its port, but does not listen yet.
 #[derive(Debug)]
 pub(crate) struct Reserved {
     socket: TcpSocket,
@@ -55,8 +55,7 @@ impl Reserved {
     }
 
     pub(crate) fn listen(self) -> io::Result<TcpListener> {
-        // Java does the same. It lets a broker start again while connections of the previous process
-        // are still closing.
+        // As in Java, allow a restart while the old process's connections are still closing.
         self.socket.set_reuseaddr(true)?;
         self.socket.listen(self.backlog)
     }
@@ -89,8 +88,7 @@ async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     };
     let mut addresses: Vec<SocketAddr> = Vec::new();
     for address in tokio::net::lookup_host((host, port)).await.map_err(unresolved)? {
-        // A hosts file may name one address twice, and then the second socket would find its port
-        // in use.
+        // A hosts file may list an address twice, which would fail the second bind.
         if !addresses.contains(&address) {
             addresses.push(address);
         }
@@ -130,15 +128,14 @@ fn explained(error: &io::Error, address: SocketAddr, is_only: bool) -> io::Error
     io::Error::new(error.kind(), text)
 }
 
-/// Sockets with `SO_REUSEADDR` share a port until one of them listens, so a reserved socket does not
-/// have that option.
+/// Binds without `SO_REUSEADDR`, with which sockets share a port until one of them listens.
 fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<Reserved> {
     let socket = match bind(address, options, false) {
         // On macOS the attempt below succeeds beside a listener on all addresses, such as the port
         // of a container, and would take its local clients.
         Err(error) if error.kind() == ErrorKind::AddrInUse && cfg!(not(target_os = "linux")) && is_answered(address) => return Err(error),
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
-            // Perhaps only connections of the previous process are left. An attempt to listen tells.
+            // `listen` shows whether only old, closing connections hold the port.
             drop(bind(address, options, true)?.listen(1)?);
             let socket = bind(address, options, true)?;
             socket.set_reuseaddr(false)?;

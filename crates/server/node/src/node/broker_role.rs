@@ -1,5 +1,4 @@
-//! The broker's part of a node: topics, and the coordinators that keep their state in them. Source:
-//! `BrokerServer`.
+//! Starts and stops a node's broker role: replicas and coordinators. Source: `BrokerServer`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,8 +52,8 @@ const HOUSEKEEPING_PATIENCE: Duration = Duration::from_secs(30);
 /// How long other brokers may take to take over the partitions that this one leads.
 const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How long clients can still ask a broker that has handed its partitions over who leads them now.
-/// A client that finds its connection closed must search for the new leader, which takes longer.
+/// How long a broker keeps serving after handing over its partitions, to redirect clients. A closed
+/// connection would make them search for the new leader, which takes longer.
 const FAREWELL: Duration = Duration::from_millis(100);
 
 /// The parts of a broker that follow the metadata. They exist before the quorum runs.
@@ -99,7 +98,7 @@ impl BrokerParts {
             Box::new(move |image: &MetadataImage, topic: &str| dynamic_config.current().tier_config(image, topic))
         };
         let credentials = node.authentication().outgoing.to_brokers();
-        // A dynamic `num.replica.fetchers` counts from the next start, which is now.
+        // A dynamic `num.replica.fetchers` takes effect only at startup.
         let replicas = replication::replicas(
             &dynamic_config.current(),
             clock,
@@ -160,8 +159,7 @@ impl BrokerParts {
         &self.replicas
     }
 
-    /// Returns the parts that follow the metadata. The partitions come before the coordinators that
-    /// read them, and after the rules for what they may take.
+    /// Returns the publishers in dependency order: validation rules, partitions, coordinators.
     pub(super) fn publishers(&self) -> Vec<Arc<dyn Publisher>> {
         let mut publishers: Vec<Arc<dyn Publisher>> = vec![
             Arc::clone(&self.telemetry) as _,
@@ -177,7 +175,8 @@ impl BrokerParts {
     }
 
     /// Registers the broker, and returns when clients can connect on the listeners in `reserved`.
-    /// Until then they refuse connections, because probes take an open port for a broker that serves.
+    /// Until then they refuse connections, because probes treat an open port as a broker that
+    /// serves.
     pub(super) async fn start(
         self,
         node: Arc<Node>,
@@ -251,8 +250,7 @@ pub(super) struct BrokerRole {
 }
 
 impl BrokerRole {
-    /// Hands the partitions over and ends the connections. Requests that are waiting get no
-    /// response.
+    /// Hands over the partitions and closes connections. Waiting requests get no response.
     pub(super) async fn shutdown(&mut self, disks: &HungDisks) {
         let config = self.broker.config();
         let hand_over = || disks.unless_hung(Some(&config.metadata_log_dir), self.lifecycle.controlled_shutdown(SHUTDOWN_PATIENCE));

@@ -1,8 +1,7 @@
 //! What a broker tells the controller about its log directories. Sources: `BrokerLifecycleManager`,
 //! `ReplicaManager.handleLogDirFailure`, `AssignmentsManager`.
 //!
-//! Each report is the difference between the directories and the metadata, so one that is lost is
-//! sent again.
+//! Each report is the diff between the directories and the metadata, so a lost one is resent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +33,7 @@ pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, b
     let (epoch, present) = (log_dirs.previous_broker_epoch(), log_dirs.directories());
     let mut assigned = image.topics.iter().flat_map(|topic| {
         topic.partitions.iter().filter_map(move |(&index, partition)| {
-            // A tiered replica that was refused is in the lost directory too, but has kept what it had.
+            // A rejected tiered replica is also assigned to the lost directory, but keeps its log.
             let has_log = || log_dirs.log(&TopicPartition::new(topic.name.clone(), index)).is_some();
             let is_eligible = || partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
             partition
@@ -53,8 +52,9 @@ pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, b
 }
 
 /// Returns whether a replica that the controller could elect may have a hole. It would lead without
-/// those records, or without all later ones while it copies them again. Known damage does not count:
-/// nobody reads past it, and an unclean stop would cost the broker's sound replicas their eligibility.
+/// those records, or without all later ones while it copies them again. Known damage does not
+/// count: nobody reads past it, and an unclean stop would cost the broker's healthy replicas their
+/// eligibility.
 fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> bool {
     for topic in image.topics.iter() {
         for (&index, partition) in topic.partitions.iter() {
@@ -107,7 +107,7 @@ fn untold_failures((id, epoch): (i32, i64), image: &MetadataImage, directories: 
 /// partitions would keep a leader that cannot serve them, and replicas in a new directory could
 /// never lead. Source: `AssignmentsManager`.
 pub(super) async fn report_assignments(broker: Arc<Broker>) {
-    /// The number of replicas that one request of Kafka's may contain.
+    /// Kafka's limit on the number of replicas in one AssignReplicasToDirs request.
     const AT_ONCE: usize = 2250;
     let mut shutdown = broker.shutdown_signal();
     // The metadata and the directories with which nothing was left to report.

@@ -1,6 +1,6 @@
-//! Decides whether a node with new directories may found a cluster of its own. It may not if its
-//! properties name other nodes: there would then be two clusters under one cluster's addresses.
-//! Apache Kafka's nodes found none at all, so `kafka-storage format` has to come first.
+//! Decides whether an unformatted node may bootstrap its own cluster. It may not if its properties
+//! name other nodes, which would put two clusters behind the same addresses. Apache Kafka never
+//! does, and requires `kafka-storage format` first.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
@@ -11,7 +11,7 @@ use ottla_wire::internal::Collect;
 use super::parts::server_address;
 use crate::net::host_name;
 
-/// The port of the controller in Kafka's examples. This node uses it if no other one is configured.
+/// The default controller port, as in Kafka's examples.
 const DEFAULT_CONTROLLER_PORT: u16 = 9093;
 
 /// The properties name other nodes.
@@ -26,8 +26,7 @@ pub enum OtherNodes {
     NoRoles(String),
 }
 
-/// Checks that the properties describe a cluster of this node alone, as far as its directory does not
-/// tell that already.
+/// Checks that the properties describe a single-node cluster, unless the directory settles that.
 pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), OtherNodes> {
     if is_formatted && config.roles_are_given() {
         return Ok(());
@@ -136,8 +135,7 @@ fn is_local(address: IpAddr) -> bool {
 mod tests {
     use super::*;
 
-    /// Checks the properties from Apache's example file that concern this check, together with
-    /// `more`.
+    /// Runs the check on the relevant properties of Apache's example file, plus `more`.
     fn checked(more: &[(&str, &str)]) -> Result<(), String> {
         let common = [
             ("process.roles", "broker,controller"),

@@ -1,8 +1,8 @@
 //! Decides whether a node with a full disk leaves its work to other nodes.
 //!
-//! Differs: Kafka gives up every disk that is full. Equal disks fill together, and then all its nodes
-//! end. So a broker first asks the others for their free space, and goes on serving reads if nobody
-//! could take over.
+//! Differs: Kafka fails every full disk. Equal disks fill together, and then all its nodes exit. So
+//! a broker first asks the others for their free space, and goes on serving reads if nobody could
+//! take over.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -41,7 +41,7 @@ impl FullDirectories {
         }
         let online: Vec<PathBuf> = log_dirs.directories().into_iter().filter(|dir| dir.online).map(|dir| dir.path).collect();
         let is_last = online.len() == 1;
-        // The others are asked first. Space that is freed on all nodes meanwhile then shows here too.
+        // Query the others first, so that space freed on all nodes meanwhile is seen locally too.
         let others = Others::ask(broker.node_id(), &broker.image(), &broker.inter_broker).await;
         let is_short = |path: &PathBuf| fs::space(path).is_ok_and(|(_, free)| free < LEAST_FREE_BYTES);
         let short = spawn_blocking(move || online.into_iter().filter(is_short).collect_set());
@@ -78,7 +78,7 @@ pub(super) async fn ends_for_metadata(node: &Node, broker: Option<&Broker>) -> b
 #[derive(Clone, Copy)]
 struct Voter {
     id: i32,
-    /// It has just fetched the metadata log from this node, which leads.
+    /// Whether it recently fetched the metadata log from this node, the quorum leader.
     is_fetching: bool,
 }
 
@@ -89,13 +89,13 @@ async fn voters(node: &Node) -> Vec<Voter> {
     quorum.voters.iter().map(|voter| Voter { id: voter.key.id, is_fetching: is_fetching(voter.key.id) }).collect()
 }
 
-/// The other brokers.
+/// The other brokers, grouped by whether they have free disk space.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Others {
-    /// Includes the active ones that have not said how much they have.
+    /// The brokers with free space, including active ones whose space is unknown.
     with_space: Vec<i32>,
     full: Vec<i32>,
-    /// Those that are not active and do not answer. They may have ended on a full disk.
+    /// The inactive, unresponsive brokers. They may have exited on a full disk.
     absent: Vec<i32>,
 }
 
@@ -118,8 +118,8 @@ impl Others {
         others
     }
 
-    /// Returns whether the broker `id` leaves its partitions to the others. Those that have not
-    /// answered may be full too, so the one with the lowest id waits for a session to see who stays.
+    /// Returns whether broker `id` should hand over its partitions. Unresponsive brokers may be
+    /// full too, so the one with the lowest id waits one session timeout to see which survive.
     fn take_over_from(&self, id: i32, is_overdue: bool) -> bool {
         self.with_space.iter().any(|&other| other < id || is_overdue)
     }

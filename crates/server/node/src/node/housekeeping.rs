@@ -1,8 +1,7 @@
-//! The regular work of a broker: retention, checkpoints, flushes and compaction. Source:
-//! `LogManager.startup`.
+//! Periodic retention, checkpoints, flushes and compaction. Source: `LogManager.startup`.
 //!
-//! Invariant: different kinds of work may run at the same time, but each kind runs only once at a
-//! time, unless a disk was given up meanwhile. All of it runs on the pool for work that may block.
+//! Invariant: each kind of work has one run at a time, unless a hung disk was abandoned meanwhile.
+//! Different kinds may overlap. All run on the blocking thread pool.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +20,7 @@ use crate::{backup, balancing};
 
 /// How often deleted files are removed and failed directories are detected.
 const SWEEP_INTERVAL_MS: i64 = 1000;
-/// Reads trust the batches of an active segment for at least this long, and at most twice as long.
+/// Reads skip verifying an active segment's batches for between one and two times this long.
 const FRESH_MS: i64 = 5 * 60_000;
 
 /// Starts the regular work. It ends when the broker stops, after the work that is then running.
@@ -101,8 +100,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Give
     tasks
 }
 
-/// Ends `work` when the broker stops. Without a quorum it would wait for the controller for as long as
-/// a request may take.
+/// Cancels `work` at shutdown. Without a quorum it would block until its request timed out.
 fn until_stopping<F: Future<Output = ()>>(broker: &Broker, work: F) -> impl Future<Output = ()> + use<F> {
     let mut shutdown = broker.shutdown_signal();
     async move {
@@ -114,8 +112,8 @@ fn until_stopping<F: Future<Output = ()>>(broker: &Broker, work: F) -> impl Futu
     }
 }
 
-/// Runs `work` on the pool. Stops waiting for it when a disk is given up, because it may never return
-/// from there, and the other disks need their next turn. Returns whether it has ended.
+/// Runs `work` on the blocking pool, and returns whether it finished. Stops waiting when a hung
+/// disk is abandoned, because the work may never return and the other disks still need it.
 async fn run_blocking(given_up: &mut GivenUp, what: &str, work: impl FnOnce() + Send + 'static) -> bool {
     given_up.mark_unchanged();
     tokio::select! {
@@ -130,8 +128,7 @@ async fn run_blocking(given_up: &mut GivenUp, what: &str, work: impl FnOnce() + 
     }
 }
 
-/// Syncs each segment as soon as it is rolled, so that a power cut can take little more than the
-/// active one.
+/// Syncs each segment when it rolls, so that a power loss costs little more than the active one.
 async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: GivenUp) {
     let mut shutdown = broker.shutdown_signal();
     loop {
@@ -158,8 +155,7 @@ async fn complete_histories(broker: Arc<Broker>) {
 /// piece is freed some time later. So an idle broker would otherwise keep the hundreds of megabytes
 /// that one response about all topics needed.
 fn return_freed_memory() {
-    /// A piece of this size is too large for the memory that a thread keeps for itself. The
-    /// function writes nothing to it, so it takes no physical memory.
+    /// Too large for the per-thread cache. Never written, so it uses no physical memory.
     const LARGE_BYTES: usize = 32 << 20;
     drop(std::hint::black_box(Vec::<u8>::with_capacity(LARGE_BYTES)));
 }
@@ -188,7 +184,7 @@ async fn cleaners(broker: Arc<Broker>, mut given_up: GivenUp) {
         let config = broker.config();
         broker.replicas.log_dirs().configure_cleaner(cleaner_config(&config));
         if given_up.has_changed().unwrap_or(false) {
-            // Some may never return from that disk.
+            // Cleaners may be stuck for ever on the abandoned disk.
             given_up.mark_unchanged();
             running.detach_all();
         }

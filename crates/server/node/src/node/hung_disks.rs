@@ -1,7 +1,7 @@
 //! Watches the node's disks from a thread of its own, which no disk can block.
 //!
-//! `storage::hangs` decides when a directory is stalled or given up, and `Workers` keeps the tasks
-//! running meanwhile. This file gives both their time, and lets the node's stop leave behind what hangs.
+//! `storage::hangs` decides when a directory is stalled or abandoned, and `Workers` keeps tasks
+//! running meanwhile. This file drives both with a timer, and lets shutdown skip hung work.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,18 +17,18 @@ use tokio::sync::watch;
 const IDLE_INTERVAL_MS: u64 = 500;
 /// The interval while a file call is under way.
 const BUSY_INTERVAL_MS: u64 = 100;
-/// An alarm ends after this long without a reason.
+/// The alarm clears after this long without a trigger.
 const CALM_MS: u64 = 2000;
-/// An alarm begins once this many looks in a row have found every worker in a sync.
+/// The alarm is raised after this many consecutive checks find every worker in an fsync.
 const SYNCING_LOOKS: u32 = 3;
 /// A sync or a removal may take this many times the limit, because it can move gigabytes.
 const BULK_FACTOR: u64 = 4;
 /// The limit for other calls while the node stops. Supervisors commonly wait for 30 seconds.
 const STOPPING_LIMIT_MS: u64 = 10_000;
-/// How long a step of the stop may take once a directory that it may wait for was given up.
+/// The timeout of a shutdown step that may depend on an abandoned directory.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// The watch over a node's directories. It ends when this is dropped.
+/// The hung-disk watchdog for a node's directories. It stops when dropped.
 pub(super) struct HungDisks {
     log_dirs: Arc<LogDirs>,
     is_stopping: Arc<AtomicBool>,
@@ -36,7 +36,7 @@ pub(super) struct HungDisks {
     _running: mpsc::Sender<()>,
 }
 
-/// Changes whenever a directory is given up.
+/// Signals each time a hung directory is abandoned.
 pub(super) type GivenUp = watch::Receiver<()>;
 
 impl HungDisks {
@@ -60,12 +60,12 @@ impl HungDisks {
         self.given_up.clone()
     }
 
-    /// Gives up sooner from now on.
+    /// Switches to the shorter hang timeout used during shutdown.
     pub(super) fn begin_shutdown(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Waits for `work`, but only briefly if `dir`, or without one any directory, was given up.
+    /// Awaits `work`, but only briefly once `dir` (any if `None`) is abandoned as hung.
     pub(super) async fn unless_hung<T>(&self, dir: Option<&Path>, work: impl Future<Output = T>) -> Option<T> {
         let healths = self.log_dirs.healths().into_iter().filter(|(path, _)| dir.is_none_or(|dir| dir == path));
         let healths: Vec<Arc<DirHealth>> = healths.map(|(_, health)| health).collect();
@@ -96,7 +96,7 @@ struct Watcher {
 impl Watcher {
     fn run(mut self, ended: &mpsc::Receiver<()>) {
         let (mut interval_ms, mut alarm) = (IDLE_INTERVAL_MS, Alarm::default());
-        // Only the planned interval counts. What a wait takes longer is a pause of the process.
+        // Count only the planned interval: any excess is a process pause, not a disk stall.
         while ended.recv_timeout(Duration::from_millis(interval_ms)) == Err(mpsc::RecvTimeoutError::Timeout) {
             let call_ms = if self.is_stopping.load(Ordering::Relaxed) { self.limit_ms.min(STOPPING_LIMIT_MS) } else { self.limit_ms };
             let sight = self.watch.look(interval_ms, HangLimits { call_ms, bulk_call_ms: self.limit_ms.saturating_mul(BULK_FACTOR) });
@@ -118,10 +118,10 @@ impl Watcher {
     }
 }
 
-/// Decides when the workers need help.
+/// Detects when the runtime's worker threads are blocked on disk I/O.
 ///
-/// One call that hangs is a reason. So are many short syncs, as when hundreds of segments roll: no call
-/// is overdue then, but heartbeats and fetches wait behind all of them.
+/// One hung call triggers it. So do many short syncs, as when hundreds of segments roll: no call is
+/// overdue then, but heartbeats and fetches wait behind all of them.
 #[derive(Default)]
 struct Alarm {
     left_ms: u64,
@@ -146,7 +146,7 @@ impl Alarm {
 mod tests {
     use super::*;
 
-    /// Returns whether the alarm of two workers is on after each look, given the steps that are in a sync.
+    /// Returns the alarm state after each check, given how many of two workers are in an fsync.
     fn alarms<const N: usize>(syncing: [usize; N]) -> [bool; N] {
         let mut alarm = Alarm::default();
         syncing.map(|steps_in_bulk_calls| {

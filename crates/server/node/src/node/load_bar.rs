@@ -1,9 +1,8 @@
-//! Shows a person at a terminal how many logs are loaded: a progress bar on standard error, which
-//! disappears when all are.
+//! A progress bar on standard error while the logs are loading.
 //!
-//! Invariant: there is no bar without a terminal, in the background, or if the log is for programs.
-//! The lines of the log then show the progress. Invariant: the bar and the log share the terminal.
-//! A line of the log takes the bar's place, and the bar is drawn again below it.
+//! Invariant: there is no bar without a terminal, in the background, or with machine-readable logs.
+//! Log lines then show the progress.
+//! Invariant: a log line replaces the bar, which is redrawn below it.
 
 use std::io::{IsTerminal, Write};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The life of a node. [`serve`] is its command line, and [`server`] starts and stops it.
-//! [`temporary`] runs one inside a test. The other files contain its regular work and its log.
+//! The node lifecycle: [`serve`] is the command line, [`server`] starts and stops a node, and
+//! [`temporary`] runs one inside a test. The other modules are background tasks and checks.
 
 mod broker_role;
 #[doc(hidden)]

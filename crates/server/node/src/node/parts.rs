@@ -1,4 +1,4 @@
-//! The parts that every node has in each of its roles, and how they become a [`Node`].
+//! Builds a [`Node`] from the components common to brokers and controllers.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -219,8 +219,7 @@ fn quorum_timeouts(config: &BrokerConfig) -> QuorumTimeouts {
     }
 }
 
-/// Returns the controller's address, even if its listener stays closed. No other node can reach it
-/// yet.
+/// Returns the controller's address, even if its listener is closed. It is not reachable yet.
 fn controller_endpoint(config: &BrokerConfig) -> VoterEndpoint {
     let listener = config.controller_listeners().next();
     VoterEndpoint {
@@ -293,7 +292,7 @@ mod tests {
 
     /// Starts a node that is only a controller.
     fn controller(dir: &Path) -> Arc<Node> {
-        // The sessions outlast the tests.
+        // Broker sessions are long enough not to expire during a test.
         let dir = dir.display().to_string();
         let properties = [("log.dirs", dir.as_str()), ("broker.heartbeat.interval.ms", "20"), ("broker.session.timeout.ms", "600000")];
         let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();

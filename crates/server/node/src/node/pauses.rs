@@ -1,12 +1,11 @@
-//! Tells the log when the node has not run for a while, which explains a fencing or an election that
-//! has no other visible cause.
+//! Logs process pauses, which explain fencings and elections that have no other visible cause.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A timer that is this late is reported. The voters wait that long for their leader by default.
+/// The minimum pause that is logged. It equals the voters' default fetch timeout.
 const LONG_PAUSE: Duration = Duration::from_secs(2);
 
 /// Reports each pause until the future is dropped.

@@ -1,5 +1,4 @@
-//! Several nodes in one process, whose controllers talk over loopback: elections, followers that
-//! were away, records that never became committed.
+//! Tests of in-process quorums over loopback: elections, lagging followers, uncommitted records.
 
 mod faults;
 mod upgrade;
@@ -31,11 +30,9 @@ use tokio::task::JoinHandle;
 
 use super::parts::NodeParts;
 
-/// Not a property of a node: the voters are in the properties (`controller.quorum.voters`), and not in
-/// the log.
+/// A pseudo-property that selects a static quorum (`controller.quorum.voters`).
 const STATIC: (&str, &str) = ("", "static");
 
-/// How long the tests wait for something that must happen.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A port that stays the same while the node behind it comes and goes.
@@ -165,7 +162,7 @@ impl Cluster {
         Ok((parts, Quorum::open(QuorumOptions { joins_others: true, log_config, ..options })?))
     }
 
-    /// Ends a node in good order.
+    /// Shuts a node down gracefully.
     async fn close(&mut self, index: usize) {
         let Some(node) = self.nodes[index].take() else { return };
         node.controller.close().await;
@@ -174,7 +171,7 @@ impl Cluster {
         node.quorum_ended.send_replace(true);
     }
 
-    /// Ends a node without a word to the others.
+    /// Stops a node abruptly, without notifying the others.
     async fn drop_node(&mut self, index: usize) {
         self.cut_off(index);
         let Some(node) = self.nodes[index].take() else { return };
@@ -182,7 +179,7 @@ impl Cluster {
         node.quorum_ended.send_replace(true);
         let mut leader = node.controller.leader();
         drop(node);
-        // Only the end of the quorum's thread ends this, and then nobody writes to the directory.
+        // The channel closes when the quorum thread exits, after its last write to the directory.
         while leader.changed().await.is_ok() {}
     }
 
@@ -257,7 +254,6 @@ async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("no {what} in {PATIENCE:?}"))
 }
 
-/// Returns a request that sets a quota for a user.
 fn quota(user: &str) -> AlterClientQuotasRequest {
     let entity = EntityData { entity_type: "user".to_owned(), entity_name: Some(user.to_owned()), ..Default::default() };
     let op = OpData { key: "producer_byte_rate".to_owned(), value: 1000.0, ..Default::default() };
@@ -367,7 +363,7 @@ async fn what_only_a_deposed_leader_has_is_void() {
     for other in others {
         cluster.drop_node(other).await;
     }
-    // Nobody is there to commit it, and after a while the leader gives up.
+    // No majority is left to commit the write, so the leader eventually resigns.
     assert_eq!(set_quota(&cluster.ports[leader], "void").await, ErrorCode::NotController);
     assert_eq!(users(&cluster.nodes[leader].as_ref().expect("it runs").image()), ["committed"]);
     cluster.drop_node(leader).await;
@@ -399,7 +395,7 @@ async fn a_voter_with_a_new_disk_joins_by_itself() {
         }
     };
     tokio::time::timeout(PATIENCE, joined).await.expect("node 2 votes again");
-    // It counts: the others cannot commit anything alone.
+    // Prove that the new voter counts: without it there is no majority.
     let leader = cluster.leader().await;
     cluster.close((0..3).find(|&index| index != 1 && index != leader).unwrap_or(0)).await;
     cluster.write("after").await;

@@ -1,8 +1,7 @@
 //! Repairs the damage that is found in this broker's logs from their other replicas, whether the broker
 //! leads or follows; see `storage::damage` of the log. Kafka does not repair.
 //!
-//! Most repairs take one fetch. A leader whose repair takes longer hands the partition over, if that
-//! helps its readers.
+//! Most repairs take one fetch. If one takes longer, a leader steps down if that helps readers.
 
 pub(super) mod backfill;
 mod peer;
@@ -30,16 +29,15 @@ use tracing::{error, info, warn};
 use peer::Peer;
 
 const REPAIRS_AT_ONCE: usize = 4;
-/// The pauses after failed repairs.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
-/// The first tries often come before the metadata or the other brokers.
+/// The delay before a failed repair is reported, as metadata or peers may not be available yet.
 const ADVISE_AFTER: Duration = Duration::from_millis(500);
 const HAND_OVER_AFTER: Duration = Duration::from_secs(3);
-/// Replicas that are all damaged must not hand the partition round and round.
+/// The minimum interval between hand-overs, so leadership does not cycle among damaged replicas.
 const HAND_OVER_AGAIN_AFTER: Duration = Duration::from_secs(60);
-/// A replica that only restarts or stalls gets this long before two damaged, compacted logs are mixed.
+/// How long to wait for a restarting replica before combining two damaged, compacted logs.
 const MIX_AFTER: Duration = Duration::from_secs(20);
-/// When no replica has given the batches for this long, readers get an error that they do not retry.
+/// After this long without a source for the batches, readers get a non-retriable error.
 const LOST_AFTER: Duration = Duration::from_secs(30);
 
 /// Why a log is still damaged.
@@ -49,12 +47,11 @@ struct Failure {
     has_no_source: bool,
 }
 
-/// Repairs logs until the broker stops.
 pub(super) async fn run(broker: Arc<Broker>) {
     let (mut shutdown, mut discoveries) = (broker.shutdown_signal(), damage::discoveries());
     let turns = Arc::new(Semaphore::new(REPAIRS_AT_ONCE));
     let (mut tasks, mut running, mut due) = (JoinSet::new(), BTreeSet::new(), BTreeSet::new());
-    // Loading may have found some.
+    // Loading the logs may already have found damage.
     discoveries.mark_changed();
     loop {
         tokio::select! {
@@ -66,7 +63,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
             }
             Some(Ok(ended)) = tasks.join_next() => drop(running.remove(&ended)),
         }
-        // A task that is about to end has missed what was found last.
+        // A partition with a running task stays due, because that task may miss the newest damage.
         for topic_partition in due.extract_if(.., |it| running.insert(it.clone())) {
             let (broker, turns) = (Arc::clone(&broker), Arc::clone(&turns));
             tasks.spawn(boxed(async move {
@@ -84,10 +81,10 @@ async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartiti
     let (mut failures, mut failing_since, mut hand_over_at) = (0, None, Instant::now() + HAND_OVER_AFTER);
     loop {
         let may_mix = failing_since.is_some_and(|since: Instant| since.elapsed() >= MIX_AFTER);
-        // A read of a bad sector can hold up its disk for seconds, so these retries become ever rarer.
+        // Back off re-reads exponentially, because a bad sector can block the disk for seconds.
         let retries_reads = failures == 0 || u32::is_power_of_two(failures);
         let mut attempt = std::pin::pin!(async {
-            // Repairs on a disk that hangs may keep all turns.
+            // Repairs on a hung disk may hold all permits.
             let _turn = unless_stalled(is_any_stalled, turns.acquire()).await;
             let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
             spawn_blocking(move || repair(&broker, &topic_partition, may_mix, retries_reads)).await
@@ -123,9 +120,9 @@ async fn repair_until_sound(broker: &Arc<Broker>, topic_partition: &TopicPartiti
     }
 }
 
-/// Has another in-sync replica lead, unless it is before `not_before`. The controller, Apache's too,
-/// takes a replica in the lost directory out of the ISR. [`super::directories`] then reports the true
-/// directory, and the replica comes back as a follower.
+/// Hands leadership to another in-sync replica, no earlier than `not_before`. The controller,
+/// Apache's too, takes a replica in the lost directory out of the ISR. [`super::directories`] then
+/// reports the true directory, and the replica comes back as a follower.
 async fn hand_over(broker: &Arc<Broker>, topic_partition: &TopicPartition, not_before: &mut Instant) {
     let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else { return };
     let (asking, asked) = (Arc::clone(broker), Arc::clone(&partition));
@@ -145,11 +142,11 @@ fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
     };
     let mut peers = Peer::all(broker, partition);
     peers.retain(|peer| peer.is_in_sync());
-    // Followers cannot pass an uncommitted batch, so all writes wait. A new leader goes on without it.
+    // A corrupt uncommitted batch blocks followers, and so all writes. A new leader drops it.
     let is_uncommitted = damage.offsets.end > log.high_watermark();
     let offset = damage.offsets.start.max(log.log_start_offset());
     let helps = |peer: &Peer<'_>| log.can_read_from(peer, offset) || peer.has_denied() || is_uncommitted;
-    // The controller elects the first. If that has just died, the partition would have no leader.
+    // The controller would elect the first peer, so make sure that it is alive.
     peers.iter().any(helps) && peers[0].has_answered()
 }
 
@@ -179,7 +176,7 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
     let sources: Vec<&dyn Source> = peers.iter().map(|peer| peer as &dyn Source).collect();
     let mut failed = None;
     for damage in &damage {
-        // A replica that has compacted otherwise does not fit, and the next may.
+        // A replica that compacted differently may not match, so try each one first in turn.
         match with_each_first(&sources, |sources| log.repair(damage, sources).map(|it| note_repaired(broker, topic_partition, &it))) {
             Ok(()) => {}
             Err(error) if failed.is_none() || matches!(error, RepairError::NeedsRebuild) => failed = Some(error),
@@ -195,7 +192,7 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
         None => Ok(true),
         Some(_) if log.shed_uploaded_damage() => Err(left_to_the_store()),
         Some(RepairError::NoSource(reason)) if peers.iter().any(|peer| peer.has_denied()) => {
-            Err(Failure { advice: format!("{reason}; Apache Kafka needs that right for a repair"), has_no_source: false })
+            Err(Failure { advice: format!("{reason}; Apache Kafka needs that permission for a repair"), has_no_source: false })
         }
         Some(RepairError::NoSource(reason)) => {
             let advice =
@@ -210,8 +207,7 @@ fn left_to_the_store() -> Failure {
     Failure { advice: "the damaged segment is uploaded, and leaves the disk once the store confirms that".to_owned(), has_no_source: false }
 }
 
-/// Calls `repair` with each of `sources` in front, until it succeeds. Otherwise returns the error that
-/// leaves most hope.
+/// Calls `repair` with each source first until it succeeds, or returns the most recoverable error.
 fn with_each_first(sources: &[&dyn Source], repair: impl Fn(&[&dyn Source]) -> Result<(), RepairError>) -> Result<(), RepairError> {
     let (mut sources, mut outcome) = (sources.to_vec(), Ok(()));
     for _ in 0..sources.len() {
@@ -242,7 +238,7 @@ fn note_repaired(broker: &Broker, topic_partition: &TopicPartition, damage: &[Da
     broker.replicas.host().repairs.repaired.fetch_add(damage.len() as u64, Ordering::Relaxed);
     for Damage { path, bytes, .. } in damage {
         warn!(
-            "{topic_partition}: repaired {} at byte {} from another replica; the damaged bytes are set aside",
+            "{topic_partition}: repaired {} at byte {} from another replica; the damaged bytes are quarantined",
             path.display(),
             bytes.start
         );

@@ -26,13 +26,12 @@ const SMALLEST_STEP_BYTES: usize = 64 << 10;
 const LIMIT_CONFIG: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// When the copy lags by at most this many records, the rest is copied while appends wait.
 const SMALL_LAG: i64 = 1000;
-/// The most steps between the controller's answer and the moment when appends must wait.
+/// The maximum number of copy steps after the controller's response before appends are blocked.
 const CATCH_UP_STEPS: usize = 64;
 /// The pause after a step that could neither copy nor finish.
 const IDLE_PAUSE: Duration = Duration::from_millis(200);
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
-/// Moves replicas until the broker stops.
 pub(crate) async fn run(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     loop {
@@ -61,7 +60,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Sets aside the copies of replicas that this broker should no longer have.
+/// Quarantines the future logs of replicas that are no longer assigned to this broker.
 fn set_abandoned_aside(broker: &Broker) {
     let image = broker.image();
     // An image without a version is from before the first metadata.
@@ -98,8 +97,7 @@ async fn blocking<T: Send + 'static>(
     done.map_err(|failure| failure.to_string())?.map_err(|failure| failure.to_string())
 }
 
-/// Returns how many bytes may be copied per second. Like the other quotas for replication, this is
-/// set only in the metadata.
+/// Returns the copy limit in bytes per second, a dynamic-only config like other replication quotas.
 fn limit(broker: &Broker) -> u64 {
     let image = broker.image();
     let set_on = |resource: &ConfigResource| image.configs.resource(resource).and_then(|set| set.get(LIMIT_CONFIG).cloned());
@@ -108,12 +106,10 @@ fn limit(broker: &Broker) -> u64 {
     set.and_then(|text| text.trim().parse().ok()).unwrap_or(u64::MAX).max(1)
 }
 
-/// Tells the controller the new directory, copies the rest and replaces the log. Returns whether the
-/// log was replaced.
+/// Reports the new directory, copies the rest and swaps the log. Returns whether it did.
 async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Result<bool, String> {
     let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else {
-        // The partition is either not known yet, because the first image has not arrived, or it was
-        // deleted, which ends the move.
+        // There is no image yet, or the partition was deleted, which ends the move.
         return Ok(false);
     };
     let announced = blocking(broker, topic_partition, |broker, it| broker.replicas.log_dirs().announce_future(it)).await?;

@@ -1,5 +1,4 @@
-//! Sets up the partitions of a broker and the fetchers that copy them from other brokers, as the
-//! configs say, and brings the leaders' wishes for other in-sync replicas to the controller.
+//! Creates a broker's replica manager and fetchers, and sends its ISR changes to the controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,8 +50,7 @@ pub(super) fn replicas(
     replicas.shared()
 }
 
-/// Has the controller change the in-sync replicas of partitions that this broker leads, until the
-/// broker stops.
+/// Sends the ISR changes of led partitions to the controller, until the broker stops.
 pub(super) async fn change_isrs(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     let changes = isr_changes::run(&broker.replicas, |mut request| {

@@ -1,5 +1,4 @@
-//! Runs the [`Scrub`] of each log directory: when it is due, when an operator asks, and no faster than
-//! the configs allow.
+//! Runs the rate-limited [`Scrub`] of each log directory, on schedule or on request.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +13,7 @@ use tracing::{info, warn};
 
 /// A step reads what the rate allows in a tenth of a second, within these limits.
 const STEP_BYTES: (u64, u64) = (16 << 10, 4 << 20);
-/// A file costs its disk at least as much as this many bytes.
+/// The minimum number of bytes that a file counts against the rate limit.
 const LEAST_COST_BYTES: u64 = 16 << 10;
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 /// The wall clock can jump, so it is read again after this time.

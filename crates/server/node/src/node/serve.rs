@@ -61,7 +61,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn no_validator(_: &BTreeMap<String, String>, _: fn(&str)) -> Result<Box<dyn Validator>, String> {
-    Err("this program embeds a broker without that ability".to_owned())
+    Err("this embedded broker does not support schema validation".to_owned())
 }
 
 pub(crate) fn command_with(companions: &[Companion]) -> clap::Command {
@@ -175,7 +175,7 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
         return Ok(());
     };
     drop(bar);
-    // The services start first, because scripts take the node's line as the sign that all is ready.
+    // Start the services first, because scripts treat the node's ready line as "all ready".
     let mut companions = Companions::default();
     let host = Host {
         bootstrap_servers: server.address(),
@@ -213,8 +213,7 @@ async fn serve(config: BrokerConfig, secured: Option<&Secured>, options: &Option
         secured.print_how_to_connect(server.address());
     }
     companions.print_ready();
-    // Programs that start Kafka in a container wait for one of these lines from Apache Kafka's
-    // releases.
+    // Container tooling waits for one of these log lines from Apache Kafka.
     let id = server.node_id();
     info!("[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING.");
     info!("[KafkaRaftServer nodeId={id}] Kafka Server started (kafka.server.KafkaRaftServer)");

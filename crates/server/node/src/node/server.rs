@@ -54,7 +54,7 @@ use crate::net::ports::{Reserved, host_and_port};
 
 /// How often the node checks that it still has a working log directory.
 const LOG_DIRS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Two refusals of a full metadata disk that lie further apart have nothing to do with each other.
+/// Disk-full errors of the metadata log that are further apart than this count as unrelated.
 const FULL_EPISODE_MS: u64 = 600_000;
 
 /// A node that serves clients, other nodes, or both.
@@ -76,8 +76,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a node, and returns when it serves clients. `progress` shows how many logs are
-    /// loaded.
+    /// Starts a node, and returns when it serves clients. `progress` counts loaded logs.
     pub async fn start(config: Arc<BrokerConfig>, clock: Arc<dyn Clock>, progress: Arc<LoadProgress>) -> Result<Server, StartError> {
         let topics = StartupTopics::default();
         let Ok(server) = Server::start_until(config, clock, progress, &topics, |_, _| Ok(()), std::future::pending::<Infallible>()).await?;
@@ -112,8 +111,7 @@ impl Server {
         let parts = NodeParts::new(Arc::clone(&dynamic_config), Arc::clone(&clock));
         let quorum = parts.quorum_options(Random::new(random.next_u64()));
         if !is_new && LogDirs::is_first_opening(&log_dirs)? {
-            // If this node refuses to serve a directory, the directory must not change. Even the
-            // lock file must not be created.
+            // Check first: a rejected directory must not change, not even by a lock file.
             Quorum::check_beside(&quorum, &config.log_dirs)?;
         }
         let log_dirs = Arc::new(LogDirs::open(log_dirs)?);
@@ -279,7 +277,7 @@ impl Server {
                         "the metadata log directory {dir} has failed: No space left on device; free some, and start the node again"
                     );
                 }
-                // Space may have come back on all nodes meanwhile, so only a later refusal counts.
+                // Space may have been freed meanwhile, so only a later failure counts.
                 (due_at_ms, refused) = (is_due.then_some(now_ms), self.metadata_without_space.load(Ordering::Relaxed));
             }
             tokio::time::sleep(LOG_DIRS_CHECK_INTERVAL).await;
@@ -301,7 +299,7 @@ impl Server {
             error!("accepting connections of other nodes failed: {failure}");
         }
         let (log_dirs, broker_epoch) = (self.log_dirs, self.node.controller.broker_epoch());
-        // A broker that has not registered has what it had under its last epoch.
+        // A broker that never registered keeps the epoch of its previous clean shutdown.
         let broker_epoch = if broker_epoch < 0 { log_dirs.previous_broker_epoch() } else { broker_epoch };
         log_dirs.stop_cleaning();
         let close = |(dir, _): (PathBuf, _)| {
@@ -333,7 +331,7 @@ pub(super) async fn open_listeners(
     Ok(opened)
 }
 
-/// Refuses properties that need what this build does not have, if the node must not run without it.
+/// Rejects properties that require a feature which this build lacks.
 pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
     let is_set = |name: &str| config.originals().get(name).is_some_and(|value| !value.trim().is_empty());
     let is_true = |name: &str| config.originals().get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));

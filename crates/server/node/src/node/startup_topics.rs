@@ -99,7 +99,7 @@ impl StartupTopics {
                 let error = || format!("topic '{}': {}", result.name, result.error_message.as_deref().unwrap_or(code.message()));
                 match code {
                     ErrorCode::None => info!("--topics: created topic {}", result.name),
-                    // Another broker has the same file.
+                    // Another broker created the topic from the same topics file.
                     ErrorCode::TopicAlreadyExists => {}
                     _ if code.is_retriable() || code == ErrorCode::InvalidReplicationFactor => obstacle = Some(error()),
                     _ => anyhow::bail!("--topics: cannot create {}", error()),

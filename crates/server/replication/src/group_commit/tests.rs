@@ -82,7 +82,7 @@ impl Fixture {
         std::fs::remove_dir_all(self.log.dir()).expect("removed");
     }
 
-    /// Returns copies that have just appended one record from the leader.
+    /// Returns a fetcher state that has just appended one record from the leader.
     fn copied(&self) -> Copies {
         let mut copies = Copies::new(2, Arc::clone(&self.host), 1000);
         copies.follow((TOPIC, 0), Arc::clone(&self.partition), EPOCH);

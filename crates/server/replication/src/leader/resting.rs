@@ -1,8 +1,7 @@
-//! Followers whose fetch sessions do not read a partition while it has no news. Each request of such
-//! a session still counts as a fetch at the log's end.
+//! Idle followers: their fetch sessions skip a partition until it changes. Each request of such a
+//! session still counts as a fetch at the log end offset.
 //!
-//! Invariant: only a follower in the ISR rests. All that lets another one join is checked at its
-//! next fetch, and needs no wake-up.
+//! Invariant: only ISR members go idle, so ISR expansion is checked on fetch and needs no wake-up.
 
 use std::sync::Arc;
 
@@ -10,7 +9,7 @@ use super::{FollowerFetch, Followers};
 use crate::waiters::news::Watch;
 
 impl Followers {
-    /// Returns whether another fetch like this one would tell the leader nothing but its time.
+    /// Returns whether the follower may go idle: another fetch would only update its fetch time.
     pub(crate) fn may_rest(&self, fetch: &FollowerFetch, fetch_offset: i64, isr: &[i32]) -> bool {
         let known = self.of(fetch.replica_id).map(|known| (known.log_end_offset, known.log_start_offset, known.broker_epoch));
         self.pending.is_none()
@@ -34,12 +33,11 @@ impl Followers {
         self.resting.iter().any(|(resting, watch)| *resting == replica_id && watch.is_open())
     }
 
-    /// Brings the times up to date at which followers were caught up. Called before the ISR may
-    /// shrink. A follower that has left the ISR gains nothing, or it would hold the high watermark
-    /// back when it returns.
+    /// Updates the last-caught-up times of idle followers before an ISR shrink. Skips followers
+    /// outside the ISR, which would otherwise hold back the high watermark when they return.
     pub(crate) fn note_resting_fetches(&mut self, isr: &[i32]) {
         self.resting.retain(|(replica_id, watch)| {
-            // Asked first, so that the time of a watch that is dropped here is final.
+            // Checked first, so that the fetch time of a watch that is dropped here is final.
             let is_open = watch.is_open();
             let follower = self.progress.iter_mut().find(|follower| follower.replica_id == *replica_id);
             if let Some(follower) = follower.filter(|_| isr.contains(replica_id)) {

@@ -198,7 +198,7 @@ fn a_follower_must_reach_the_leader_epoch() {
 
 #[test]
 fn a_slow_follower_does_not_join_and_leave_in_turns() {
-    // The high watermark stands below the minimum, so the slow follower is beyond it (KAFKA-19996).
+    // Under min ISR the high watermark is frozen, so the slow follower passes it (KAFKA-19996).
     let mut it = Fixture::new(&[1]);
     (it.min_insync_replicas, it.high_watermark, it.log_end_offset) = (2, 5, 1000);
     for fetch_offset in 6..20 {

@@ -1,7 +1,7 @@
-//! Whether a replica that the cluster takes from this broker can have a record's last copy.
+//! Tracks whether a replica that is reassigned away may hold the last copy of a record.
 //!
-//! A follower saves the committed records that an election has lost, when it cuts them. But one that
-//! is frozen, cut off or throttled may be replaced before it has heard from the new leader.
+//! A follower quarantines committed records that an election lost when it truncates them. But a
+//! frozen, partitioned or throttled one may be replaced before it reaches the new leader.
 //! Differs: Kafka deletes that log too.
 
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -16,7 +16,7 @@ pub(crate) struct Agreement {
 }
 
 impl Agreement {
-    /// Nothing is known of the elections up to `leader_epoch`.
+    /// Treats all elections up to `leader_epoch` as unverified.
     pub(super) fn new(leader_epoch: i32) -> Agreement {
         Agreement { agreed_epoch: AtomicI32::new(-1), doubtful_epoch: AtomicI32::new(leader_epoch) }
     }

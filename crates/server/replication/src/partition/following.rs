@@ -12,10 +12,10 @@ use super::{Partition, PartitionAppendError};
 use crate::follower::{EpochEnd, Position, Restart, restart, truncation_offset, up_to_epoch};
 use crate::replica_log::ReplicaLog;
 
-/// What a leader responds for one partition.
+/// The leader's fetch response for one partition.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchedRecords<'a> {
-    /// From where the follower asked.
+    /// The offset that the follower requested.
     pub fetch_offset: i64,
     pub records: &'a [u8],
     pub high_watermark: i64,
@@ -72,9 +72,9 @@ impl<L: ReplicaLog> Partition<L> {
         position
     }
 
-    /// Returns whether the leader's `records` show a hole in this log, which must then be cut at
-    /// `fetch_offset`. A replica that is in the ISR could be elected without what it has cut, so it
-    /// gets an error until the leader has removed it.
+    /// Returns whether the leader's `records` show that this log lost data and must be truncated to
+    /// `fetch_offset`. An ISR member could be elected after truncating, so it gets an error until
+    /// the leader removes it from the ISR.
     pub(crate) fn has_hole(&self, fetch_offset: i64, records: &[u8]) -> Result<bool, PartitionAppendError> {
         let Some(hole) = self.gaps().hole(fetch_offset, records) else { return Ok(false) };
         let problem = format!("this replica lacks offsets {} to {}, which the leader has", hole.start, hole.end - 1);
@@ -91,7 +91,7 @@ impl<L: ReplicaLog> Partition<L> {
         self.gaps().set_caught_up(None);
     }
 
-    /// Cuts what the leader does not have, after it has said that the logs diverge.
+    /// Truncates the log to the point where it diverges from the leader's.
     pub fn truncate_to_leader(&self, leader_epoch: i32, diverging: EpochEnd) -> Result<Position, PartitionAppendError> {
         self.follow(leader_epoch, |log| {
             let own = log.end_offset_for_epoch(diverging.epoch).map(|(epoch, end_offset)| EpochEnd { epoch, end_offset });
@@ -118,9 +118,8 @@ impl<L: ReplicaLog> Partition<L> {
         !can_lead && state.log.as_deref().is_some_and(|log| log.log_end_offset() > 0 && has_no_records(log))
     }
 
-    /// Continues where the leader's log, which has other offsets, allows it. A log without records
-    /// begins at the leader's start. A replica that can lead gets here only if the leader lacks its
-    /// offsets.
+    /// Resets an out-of-range log to fit the leader's offsets. An empty log restarts at the
+    /// leader's log start. An electable replica gets here only if the leader lacks its offsets.
     pub fn restart_as_follower(&self, leader_epoch: i32, leader_start: i64, leader_end: i64) -> Result<Position, PartitionAppendError> {
         let topic_partition = &self.topic_partition;
         if leader_start < 0 || leader_end < 0 {
@@ -131,7 +130,7 @@ impl<L: ReplicaLog> Partition<L> {
             self.gaps().set_caught_up(None);
             match restart(log.log_end_offset(), leader_start, leader_end) {
                 Restart::TruncateTo(offset) => {
-                    tracing::warn!("{topic_partition}: the leader's log ends at {offset}, before this one; cutting the rest");
+                    tracing::warn!("{topic_partition}: the leader's log ends at {offset}, before this one; truncating to it");
                     log.truncate_to(offset)?;
                 }
                 Restart::StartAt(offset) => {
@@ -149,8 +148,7 @@ impl<L: ReplicaLog> Partition<L> {
         .inspect(|_| self.waiters.wake_all())
     }
 
-    /// Changes the log while this broker follows under `leader_epoch`, and returns its position
-    /// afterwards.
+    /// Changes the log if this broker follows under `leader_epoch`. Returns the new position.
     pub(super) fn follow(
         &self,
         leader_epoch: i32,
@@ -165,7 +163,7 @@ impl<L: ReplicaLog> Partition<L> {
             let log = state.log.as_ref().ok_or(PartitionAppendError::Refused(ErrorCode::KafkaStorageError))?;
             let changed = change(log);
             if changed.is_ok() && !log.is_online() {
-                // The disk may have been given up meanwhile, so the leader must not count this log.
+                // The disk may have failed meanwhile, so the leader must not count this log.
                 return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
             }
             changed.map(|()| Position {
@@ -181,8 +179,8 @@ impl<L: ReplicaLog> Partition<L> {
     }
 }
 
-/// A log that was cut in a gap that it had copied spans offsets without a batch or an epoch. A log
-/// with an epoch is not read, because the leader can check it.
+/// Returns whether the log is empty, even if truncation inside a gap left it spanning offsets. A
+/// log with a leader epoch is not read, because the leader can check it.
 fn has_no_records(log: &impl ReplicaLog) -> bool {
     let start = log.log_start_offset();
     let has_no_batch = || log.read(log.local_log_start_offset(), 1, true, FetchIsolation::LogEnd).is_ok_and(|read| read.records.is_empty());

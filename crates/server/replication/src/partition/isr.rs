@@ -1,4 +1,4 @@
-//! Changes of the ISR that the leader asks for, and what the controller says to them. Sources:
+//! Proposes ISR changes and applies the controller's responses. Sources:
 //! `Partition.maybeShrinkIsr`, `Partition.submitAlterPartition`.
 
 use std::sync::Arc;
@@ -21,15 +21,14 @@ pub struct AcceptedIsr {
 }
 
 impl<L: ReplicaLog> Partition<L> {
-    /// Returns whether [`Partition::maybe_shrink_isr`] may have something to do. The caller must then
-    /// call that.
+    /// Clears and returns the lag flag. If set, the caller must call
+    /// [`Partition::maybe_shrink_isr`].
     pub(crate) fn take_lag(&self) -> bool {
         self.may_lag.load(Ordering::Acquire) && self.may_lag.swap(false, Ordering::AcqRel)
     }
 
-    /// Has the followers leave the ISR that have not been caught up for `replica.lag.time.max.ms`.
-    /// Also looks at the high watermark again, which no longer waits for a follower that was about
-    /// to join the ISR and has stopped.
+    /// Proposes removing followers that exceed `replica.lag.time.max.ms` from the ISR. Also
+    /// advances the high watermark past a follower that stalled just before joining.
     pub fn maybe_shrink_isr(&self) {
         let image = self.host.image();
         let (wants_change, advanced) = {
@@ -53,8 +52,7 @@ impl<L: ReplicaLog> Partition<L> {
         }
     }
 
-    /// Returns whether writes with `acks=all` wait for this follower: it is in the ISR, or about to
-    /// join it.
+    /// Returns whether `acks=all` waits for this follower: it is in the ISR or about to join.
     #[doc(hidden)]
     pub fn waits_for(&self, replica_id: i32) -> bool {
         let image = self.host.image();
@@ -64,7 +62,7 @@ impl<L: ReplicaLog> Partition<L> {
         followers.waits_for(replica_id, &state.moment(&self.host, log, &image.cluster))
     }
 
-    /// Returns the change of the ISR that the controller has to decide on.
+    /// Returns the ISR change that awaits the controller's response.
     pub fn pending_isr_change(&self) -> Option<IsrChange> {
         self.state().followers()?.pending().cloned()
     }
@@ -79,7 +77,7 @@ impl<L: ReplicaLog> Partition<L> {
             let known = Arc::clone(&state.registration);
             let Some(followers) = state.followers_mut() else { return false };
             if followers.pending() != Some(change) {
-                // Newer metadata has decided.
+                // Newer metadata has superseded the change.
                 return false;
             }
             match response {
@@ -96,8 +94,7 @@ impl<L: ReplicaLog> Partition<L> {
                         ..PartitionRegistration::clone(&known)
                     });
                 }
-                // The controller says that it knows the same partition epoch, and that it has not
-                // made the change.
+                // Same partition epoch, so the controller definitely did not apply the change.
                 Err(ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica) => followers.end_change(),
                 Err(
                     ErrorCode::UnknownTopicOrPartition

@@ -1,5 +1,4 @@
-//! Reads from a partition for clients and followers, and what a follower's fetch tells the leader.
-//! Source: `Partition.fetchRecords`.
+//! Serves client and follower fetches from a partition. Source: `Partition.fetchRecords`.
 
 use std::sync::Arc;
 
@@ -33,8 +32,7 @@ pub struct FetchParams {
 #[derive(Debug)]
 pub enum FetchOutcome {
     Data(ReadInfo),
-    /// The reader's log has diverged: the largest epoch that both logs have, and where it ends
-    /// here.
+    /// The reader's log has diverged. Holds the latest common epoch and its end offset here.
     Diverging {
         epoch: i32,
         end_offset: i64,
@@ -58,7 +56,7 @@ impl<L: ReplicaLog> Partition<L> {
         let log = {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
-            // The log of a replaced process stands still, and would call good positions out of range.
+            // A superseded process has a stale log, and would call valid offsets out of range.
             if state.gone || !self.host.is_registered() || state.standing == Standing::AwaitsStore {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
@@ -94,7 +92,7 @@ impl<L: ReplicaLog> Partition<L> {
             state.check_leader_epoch(params.current_leader_epoch)?;
             let log = state.leader_log(self.host.broker_id)?;
             if !state.followers().is_some_and(|followers| followers.contains(follower.replica_id)) {
-                // The broker may know newer metadata than this one, so it tries again.
+                // The follower may have newer metadata, so let it retry.
                 let has_epoch = params.current_leader_epoch >= 0;
                 return Err(if has_epoch { ErrorCode::UnknownLeaderEpoch } else { ErrorCode::NotLeaderOrFollower });
             }
@@ -109,8 +107,8 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(outcome)
     }
 
-    /// Lets a follower that has fetched at the log's end skip this partition until it changes, if the
-    /// leader needs nothing more from its fetches. Returns the watch that `begin` gives for that.
+    /// Marks a caught-up follower idle until the partition changes, if the leader needs nothing
+    /// more from its fetches. Returns the watch that `begin` creates.
     #[doc(hidden)]
     pub fn rest_follower(
         &self,
@@ -126,7 +124,7 @@ impl<L: ReplicaLog> Partition<L> {
         Some(watch)
     }
 
-    /// Source: `Partition.updateFollowerFetchState`.
+    /// Records a follower's progress. Source: `Partition.updateFollowerFetchState`.
     fn note_fetch(&self, params: &FetchParams, follower: &FollowerFetch, log_end_offset: i64) -> Result<(), ErrorCode> {
         let image = self.host.image();
         let (advanced, wants_change, is_overtaken, doubted) = {
@@ -135,7 +133,7 @@ impl<L: ReplicaLog> Partition<L> {
             let log = state.leader_log(self.host.broker_id)?;
             let mut followers = state.followers().ok_or(ErrorCode::NotLeaderOrFollower)?;
             let moment = state.moment(&self.host, log, &image.cluster);
-            // The end as the read saw it, because later appends do not make the follower late.
+            // Use the log end offset at read time, so that later appends do not count as lag.
             let at_read = Moment { log_end_offset, ..moment };
             // Reads below the high watermark are verified anyway.
             let is_stuck = params.fetch_offset >= moment.high_watermark && followers.is_stuck(follower.replica_id, params.fetch_offset);
@@ -150,12 +148,11 @@ impl<L: ReplicaLog> Partition<L> {
             (advanced || progressed.start, wants_change, is_overtaken, is_stuck.then(|| Arc::clone(log)))
         };
         if let Some(log) = doubted {
-            // The follower may have refused these batches, which the read has taken on trust.
+            // The follower may have rejected these unverified batches as corrupt.
             log.look_for_damage(params.fetch_offset, params.max_bytes);
         }
         if is_overtaken {
-            // This may be a late request that the follower has given up. Its session must then say
-            // again where the log ends.
+            // This may be a stale, abandoned request. Wake the session to report the true position.
             self.follower_waiters.wake_all();
         }
         if wants_change {
@@ -194,7 +191,7 @@ impl<L: ReplicaLog> Partition<L> {
                 if (log_start_offset..log_end_offset).contains(&offset) =>
             {
                 if params.isolation == FetchIsolation::LogEnd {
-                    // A follower is about to skip the uploads, and need not copy the active segment either.
+                    // Upload the active segment, so the follower can skip it too.
                     self.host.want_upload(&self.topic_partition);
                 }
                 Err(ErrorCode::OffsetMovedToTieredStorage)
@@ -210,8 +207,8 @@ impl<L: ReplicaLog> Partition<L> {
         }
     }
 
-    /// Returns the code for a read that has failed. Clients try again after KAFKA_STORAGE_ERROR, which
-    /// is right until damage is repaired. Where it cannot be, they get Kafka's code, and tell their user.
+    /// Returns the error code for a failed read: the retriable KAFKA_STORAGE_ERROR while repair is
+    /// possible, and otherwise Kafka's code, which clients report to their user.
     #[doc(hidden)]
     pub fn read_error_code(&self, error: &StorageError) -> ErrorCode {
         let is_only_copy = || self.registration().replicas.len() == 1 && !self.log().is_ok_and(|log| log.is_tiered());

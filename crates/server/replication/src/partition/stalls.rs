@@ -1,4 +1,4 @@
-//! What a partition does while its disk does not answer, and when that is given up.
+//! Partition behaviour while its disk is stalled, and once that disk is marked failed.
 //!
 //! Invariant: nothing here waits for a lock that a file call can hold.
 
@@ -14,7 +14,7 @@ use super::tiering::Standing;
 use super::{Partition, State};
 use crate::replica_log::ReplicaLog;
 
-/// How often a write that waits for a stalled disk looks at it again.
+/// How often a write polls a stalled disk.
 const STALL_PAUSE: Duration = Duration::from_millis(20);
 
 impl<L: ReplicaLog> Partition<L> {
@@ -31,15 +31,15 @@ impl<L: ReplicaLog> Partition<L> {
         self.state.stall() != Stall::None
     }
 
-    /// Fails while the disk is stalled, so that a request for several disks is answered for the others.
+    /// Fails while the disk is stalled, so that a request's other partitions are still served.
     #[inline]
     #[doc(hidden)]
     pub fn check_disk(&self) -> Result<(), ErrorCode> {
         if self.is_stalled() { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
     }
 
-    /// Waits without a thread while the disk may be merely slow, and fails after that. A writer who
-    /// would not learn of a refusal waits until the directory has failed.
+    /// Waits asynchronously while the disk may be merely slow, then fails. Without `can_retry`,
+    /// waits until the directory has failed.
     #[doc(hidden)]
     pub async fn await_disk(&self, can_retry: bool) -> Result<(), ErrorCode> {
         let may_answer = || self.is_stalled() && self.disk().is_some_and(|disk| disk.is_online());
@@ -50,7 +50,7 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Takes the partition offline if its directory has failed, and returns whether it was online.
-    /// `known` returns its registration in the metadata, in case a thread is stuck with its own.
+    /// `known` supplies the registration in case a stuck thread holds the state lock.
     pub(crate) fn leave_failed_disk(&self, known: impl FnOnce() -> Option<Arc<PartitionRegistration>>) -> bool {
         let is_failed = |disk: &Option<Arc<DirHealth>>| disk.as_ref().is_some_and(|disk| !disk.is_online());
         if !is_failed(&self.state.disk()) {

@@ -1,7 +1,7 @@
-//! The lock of a partition's state. Appends hold it while they call the disk, and may never return.
+//! The lock on a partition's state. Appends hold it during disk I/O, which may hang for ever.
 //!
-//! So no thread sleeps inside the lock: one that finds it taken tries again, and sees meanwhile what
-//! becomes of the disk. When that has failed, another state takes the place of the locked one.
+//! So waiters poll instead of blocking, and check the disk's health between attempts. Once the disk
+//! has failed, a new state replaces the locked one.
 //!
 //! Invariant: readers wait for a writer that waits, unless the disk is stalled. Otherwise appends that
 //! overlap would keep it out for ever.
@@ -71,13 +71,13 @@ impl<T> StateLock<T> {
         self.current().try_write()
     }
 
-    /// Leaves the present state to those who hold it. Returns false if that was done before.
+    /// Swaps in a new state, leaving the old to its holders. Returns false if done before.
     pub(super) fn replace(&self, state: T) -> bool {
         self.replacement.set(Box::new(RwLock::new(state))).is_ok()
     }
 }
 
-/// Each pause is an eighth of the time waited so far, so the lock is taken that much later at most.
+/// Polls `attempt` with a backoff of an eighth of the time waited so far.
 fn retry<G>(mut attempt: impl FnMut() -> Option<G>) -> G {
     const SHORTEST: Duration = Duration::from_micros(10);
     const LONGEST: Duration = Duration::from_millis(50);

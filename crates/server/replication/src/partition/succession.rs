@@ -1,4 +1,4 @@
-//! How a broker receives clients that know of its leadership before it does.
+//! Briefly delays clients that learn of this broker's leadership before it does.
 //!
 //! The old leader tells clients who leads now (KIP-951), and they may ask the new leader before that
 //! has read the same metadata. If it refused them, they would wait for 100 ms or more before they try
@@ -17,15 +17,14 @@ use super::Partition;
 use crate::replica_log::ReplicaLog;
 use crate::waiters::Waiter;
 
-/// How long a client waits for this broker to lead. All brokers read the metadata within
-/// milliseconds.
+/// How long a client waits for this broker to lead. Metadata spreads within milliseconds.
 const PATIENCE_MS: u64 = 50;
-/// After this time a connection may wait again.
+/// The period after which a connection's wait budget is refilled.
 const RENEWAL_MS: u64 = 1000;
-/// For how long this broker expects clients that do not know yet that it no longer leads.
+/// How long after losing leadership this broker assumes that a client's metadata is stale.
 const MEMORY_MS: u64 = 1000;
 
-/// How long one connection has waited for this broker to lead.
+/// A connection's time budget for waiting until this broker becomes leader.
 #[derive(Debug, Default)]
 pub struct LeaderPatience(Mutex<Period>);
 
@@ -52,7 +51,7 @@ impl<L: ReplicaLog> Partition<L> {
         self.comes_to_lead(&LeaderPatience::default()).await
     }
 
-    /// As [`Partition::is_about_to_lead`], for as long as a connection has patience left.
+    /// As [`Partition::is_about_to_lead`], limited by the connection's wait budget.
     #[doc(hidden)]
     pub async fn comes_to_lead(&self, patience: &LeaderPatience) -> bool {
         let (deposed_ms, begun_ms) = (self.state().deposed_ms, self.host.clock.monotonic_ms());

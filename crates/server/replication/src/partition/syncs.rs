@@ -1,8 +1,8 @@
-//! A partition's part in the group commit: whether it waits for a sync, and what follows from one.
+//! A partition's fsync state in the group commit.
 //!
 //! Invariant: the state is idle only after a check that no sync is due, with no request since. The
-//! log makes its request before the append ends, so who has appended and finds the state idle need
-//! not wait.
+//! log makes its request before the append ends, so an appender that finds the state idle need not
+//! wait.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -38,14 +38,14 @@ impl SyncState {
         self.0.store(state, Ordering::SeqCst);
     }
 
-    /// Returns whether the state was `from`.
+    /// Compare-and-swap. Returns whether the state was `from`.
     fn change(&self, from: u8, to: u8) -> bool {
         self.0.compare_exchange(from, to, Ordering::SeqCst, Ordering::SeqCst).is_ok()
     }
 }
 
 impl<L: ReplicaLog> Partition<L> {
-    /// Returns whether the log may have records that `flush.messages` wants synced, and that are not.
+    /// Returns whether an fsync required by `flush.messages` may be outstanding.
     #[doc(hidden)]
     pub fn awaits_sync(&self) -> bool {
         self.sync_state.get() != IDLE

@@ -1,5 +1,4 @@
-//! What tiered storage does to a partition: expiry and early rolls on the leader, the rebuild on a
-//! follower.
+//! Tiered storage operations on a partition: leader expiry and early rolls, follower rebuilds.
 
 use ottla_log::internal::tier::RemoteEnd;
 use ottla_log::metadata::image::LeaderRecoveryState;
@@ -16,25 +15,25 @@ use crate::gaps::Gaps;
 use crate::host::Host;
 use crate::replica_log::ReplicaLog;
 
-/// Whether an empty log means that a tiered partition has no records. A replica is also empty when it is
-/// new, has lost its disk, was cut below its local start, or was killed during a rebuild.
+/// Whether a tiered replica's log can be trusted to be complete. A log may be empty because it is
+/// new, lost its disk, was truncated below its local start, or crashed during a rebuild.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Standing {
     Unknown,
-    /// It follows in the ISR, so it has all committed records.
+    /// A follower in the ISR, which has all committed records.
     InSync,
-    /// It was elected, and serves nobody until it knows what the store has.
+    /// Elected, but serves no requests until it has checked remote storage.
     AwaitsStore,
-    /// It was elected, and has taken what the store has.
+    /// Elected, and reconciled with remote storage.
     Compared,
-    /// It was elected from the ISR, so it has heard where the last leader's log started.
+    /// Elected from the ISR, so it knows the previous leader's log start offset.
     Succeeded,
 }
 
-/// What the store has for a replica that was elected with an empty or short log.
+/// The remote log state that a leader elected with an empty or short log adopts.
 pub struct Inheritance {
     pub log_start_offset: i64,
-    /// The end of the remote records, and the batches that end the transactions which are open there.
+    /// The end of the remote log, and the markers for the transactions open there.
     pub end: Option<(RemoteEnd, Vec<u8>)>,
 }
 
@@ -73,12 +72,12 @@ impl<L: ReplicaLog> State<L> {
             };
         }
         let is_clean = self.standing == Standing::InSync && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
-        // A leader that was paused can read of its successor and of its own return in one change.
+        // A paused leader may see both its replacement and its re-election in one delta.
         let has_stayed = self.leading_since.is_some() && !(self.is_unclean() && log.latest_epoch() < Some(registration.leader_epoch));
         let is_trusted = is_clean || self.standing == Standing::Compared || has_stayed || registration.leader_epoch == 0;
         let has_tiered =
             || [METADATA_TOPIC, OWNER_TOPIC].iter().any(|name| host.image().topics.topic(name).is_some()) || is_restored(&host.image());
-        // No other replica would show that this one's disk was set back.
+        // With one replica, nothing else would reveal that the disk was rolled back.
         let is_alone = registration.replicas.len() == 1;
         let must_ask = !is_trusted && (is_alone || self.seems_short(log)) && has_tiered();
         match must_ask {
@@ -99,7 +98,7 @@ impl<L: ReplicaLog> State<L> {
         log.log_start_offset() == end || is_rebuilt || log.has_lost_end()
     }
 
-    /// Has the log of a replica that does not lead remember what a restart would make it forget.
+    /// Persists a non-leader's completeness status in its log, so that it survives a restart.
     pub(super) fn keep_standing(&self) -> Result<(), StorageError> {
         match (&self.log, self.standing) {
             (Some(log), Standing::InSync) => log.set_lost_end(false),
@@ -131,7 +130,7 @@ impl Partition {
         state.standing != Standing::Succeeded && state.registration.replicas.len() > 1
     }
 
-    /// Begins to lead in `leader_epoch`, with what the store has.
+    /// Starts leading in `leader_epoch`, continuing from the state in remote storage.
     #[doc(hidden)]
     pub fn lead_after(&self, leader_epoch: i32, inheritance: Inheritance) -> Result<(), ErrorCode> {
         self.check_disk()?;
@@ -205,9 +204,9 @@ impl Partition {
         active.size_bytes == 0 || (active.base_offset <= log.log_start_offset().max(highest + 1) && log.roll().is_ok())
     }
 
-    /// Returns the offset that the uploads must reach for this follower to skip them. It gives up its
-    /// own records for that, so it must save more than those or a whole segment. `records` are the
-    /// next that it would copy, and show how large an offset is.
+    /// Returns the offset that uploads must reach before skipping ahead pays off. A skip discards
+    /// the local records, so it must save more than those, or a whole segment. `records` are the
+    /// next to replicate, and give an estimate of the bytes per offset.
     pub(crate) fn worthwhile_skip(&self, records: &[u8]) -> Option<i64> {
         let log = self.log().ok().filter(|log| log.tier_config().is_some_and(|config| config.skips_uploaded))?;
         let log_end_offset = log.log_end_offset();
@@ -217,8 +216,8 @@ impl Partition {
         Some(log_end_offset.saturating_add_unsigned(bytes / offset_bytes))
     }
 
-    /// Empties the log of this follower, which continues after a remote segment. One that is ahead of it
-    /// keeps its later records, and leaves only those up to its gap to the store.
+    /// Resets this follower's log to start after a remote segment. If it is ahead of the segment,
+    /// it keeps its later records and drops only those up to its gap.
     pub(crate) fn continue_after(&self, leader_epoch: i32, start: i64, end: &RemoteEnd) -> Result<Position, PartitionAppendError> {
         let registration = self.registration();
         let can_lead = registration.isr.iter().chain(&registration.elr).any(|&id| id == self.host.broker_id);

@@ -1,8 +1,7 @@
-//! Brings partitions in line with an image, and leaves those on a stalled disk for later.
+//! Applies a metadata image to partitions, and defers those on a stalled disk.
 //!
-//! A partition that is left is like one on a broker that reads the metadata late, which the protocol
-//! must bear anyway. Each change compares the partition with the whole image, so the newest image
-//! makes up for all that it has missed.
+//! Deferring looks like a lagging broker, which the protocol tolerates. Each change compares the
+//! partition with the whole image, so the latest image covers all missed ones.
 //!
 //! Invariant: two changes of one partition overlap only if the first is stuck in a failed directory.
 
@@ -23,11 +22,11 @@ use crate::partition::Partition;
 /// What to do with a partition.
 #[derive(Clone, Copy)]
 pub(super) enum Change {
-    /// Removes it unless the image has its topic.
+    /// Removes the partition unless the image has its topic.
     Remove,
-    /// Creates, updates or removes it, as its registration says.
+    /// Creates, updates or removes the partition to match its registration.
     Apply,
-    /// Has it take its role again, because the broker's registration has changed.
+    /// Reapplies the partition's role, because the broker's registration changed.
     Retake,
     Configure,
     /// Creates its log if it has none.
@@ -37,9 +36,9 @@ pub(super) enum Change {
 /// The partitions whose changes are not done although the image is published.
 #[derive(Default)]
 pub(super) struct Arrears {
-    /// Those that are being caught up.
+    /// The partitions whose deferred changes are being applied.
     due: BTreeSet<TopicPartition>,
-    /// Those for which threads are still at work, with the number of threads.
+    /// The partitions with stuck helper threads, and the number of those threads.
     stuck: BTreeMap<TopicPartition, usize>,
 }
 
@@ -61,7 +60,7 @@ impl Replicas {
         arrears.due.contains(topic_partition) || self.host.behind().contains(topic_partition)
     }
 
-    /// Makes up for what was left because of a stalled disk. Called about once a second.
+    /// Applies the changes deferred because of a stalled disk. Called about once a second.
     #[doc(hidden)]
     pub fn catch_up(&self) {
         if self.host.behind().is_empty() {
@@ -75,7 +74,7 @@ impl Replicas {
         let all = |change| due.iter().map(move |name| (change, name.clone()));
         self.change_all(&image, [Change::Remove, Change::Apply, Change::Retake, Change::Configure].into_iter().flat_map(all).collect());
         self.arrears().due.clear();
-        // A request for another ISR, or its response, may have been left too.
+        // An ISR change request or its response may have been deferred too.
         due.iter().for_each(|name| self.host.want_isr_change(name));
     }
 
@@ -86,7 +85,7 @@ impl Replicas {
             Some(replicas) => detour::run_all(Changing { replicas, round }, changes),
             None => changes.iter().map(|(change, name)| self.change(*change, name, &round)).collect(),
         };
-        // Only now, because a fetcher that has more to do cuts short the request that is under way.
+        // Assign all at the end, because each new assignment interrupts a fetch in flight.
         self.assign_fetchers(changed.iter().flatten());
     }
 
@@ -132,7 +131,7 @@ impl Replicas {
             return false;
         }
         let assigned = || image.topics.partition(&name.topic, name.partition).and_then(|it| assigned_directory(it, self.host.broker_id));
-        // One in a directory that has just failed waits until it is offline.
+        // A partition in a directory that just failed is deferred until it is offline.
         self.partition(&name.topic, name.partition).is_ok_and(|partition| partition.is_stalled())
             || self.log_dirs.would_stall(name, assigned())
     }
@@ -141,7 +140,7 @@ impl Replicas {
 /// What the changes for one image share.
 struct Round {
     image: Arc<MetadataImage>,
-    /// Made once for each topic, because its lists of throttled replicas can have thousands of entries.
+    /// Cached per topic, because throttled replica lists can have thousands of entries.
     configs: Mutex<HashMap<Uuid, Arc<LogConfig>>>,
 }
 
@@ -176,7 +175,7 @@ impl Work for Changing {
         if let Some(others) = arrears.stuck.remove(name).map(|threads| threads - 1).filter(|&others| others > 0) {
             arrears.stuck.insert(name.clone(), others);
         }
-        // It has applied an image that may be old by now.
+        // The late change applied a possibly stale image, so apply the latest one.
         self.replicas.host.put_off(name);
     }
 }

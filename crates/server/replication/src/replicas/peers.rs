@@ -1,4 +1,4 @@
-//! Asks another replica for records, for where its log starts and ends, and whether it needs the store.
+//! Queries another replica for records, its offsets, and whether it relies on remote storage.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::peer_offsets::{PeerOffsets, list_offset};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Returns the error code, the log start offset and the records in the response to a debugging fetch.
+/// Extracts the error code, log start offset and records from a debugging fetch response.
 pub fn fetched(response: FetchResponse) -> (ErrorCode, i64, Bytes) {
     let Some(data) = response.responses.into_iter().flat_map(|topic| topic.partitions).next() else {
         return (ErrorCode::from_code(response.error_code), -1, Bytes::new());
@@ -29,7 +29,7 @@ impl Replicas {
     #[doc(hidden)]
     pub fn debugging_fetch(&self, topic_id: Uuid, partition: i32, fetch_offset: i64, max_bytes: i32) -> FetchRequest {
         let partition = FetchPartition { partition, fetch_offset, partition_max_bytes: max_bytes, ..Default::default() };
-        // The epoch tells ottla that a broker asks, whose right to copy is enough.
+        // The epoch identifies a broker to ottla, so that CLUSTER_ACTION is sufficient.
         let replica_epoch = self.host.broker_epoch();
         FetchRequest {
             replica_state: ReplicaState { replica_id: DEBUGGING_REPLICA, replica_epoch, ..Default::default() },
@@ -39,7 +39,7 @@ impl Replicas {
         }
     }
 
-    /// Asks a leader or a follower. The error names the broker.
+    /// Queries the offsets of a leader or follower replica. The error names the broker.
     #[doc(hidden)]
     pub async fn offsets_on(&self, broker_id: i32, name: &TopicPartition) -> Result<PeerOffsets, String> {
         let asked = async {
@@ -47,7 +47,7 @@ impl Replicas {
             let fetchers = self.fetchers().filter(|_| is_running).ok_or("is down")?;
             let connection = fetchers.spare_connection(broker_id).await.map_err(|error| format!("does not answer: {error}"))?;
             let ask = |timestamp| list_offset(&connection, name, DEBUGGING_REPLICA, -1, timestamp);
-            // In this order, retention between two answers does not look like remote records.
+            // In this order, retention between the two requests is not mistaken for remote records.
             let (_, local_log_start_offset) = ask(EARLIEST_LOCAL_TIMESTAMP).await?;
             let (_, log_start_offset) = ask(EARLIEST_TIMESTAMP).await?;
             let (_, log_end_offset) = ask(LATEST_TIMESTAMP).await?;

@@ -1,11 +1,11 @@
-//! The replicas that the cluster has taken from this broker while it was away. They are set aside as
-//! `…-stray`. After healing they would keep the broker from being filled again, so
-//! `balancer.delete.strays` has them deleted.
+//! Stray logs: replicas reassigned while this broker was down, which are renamed to `…-stray`.
+//! Their disk space would block rebalancing after self-healing, so `balancer.delete.strays` deletes
+//! them.
 //!
-//! Invariant: a stray is deleted only if this process has set it aside, all replicas of its partition are
-//! in sync, and their leader has shown its last batch and each other one that has not expired. It has
-//! done so in one pass, without a pause and without a change of the leader or the ISR.
-//! After a crash the high watermark is too old to say which records were acknowledged.
+//! Invariant: a stray is deleted only if this process quarantined it, all replicas of its partition
+//! are in sync, and the leader returned its last batch and every unexpired one, in one
+//! uninterrupted pass without a leader or ISR change. After a crash the high watermark is too stale
+//! to show which records were acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -38,11 +38,11 @@ use crate::stray_comparison::{Place, count_same, has_expired, read_piece, segmen
 const SUFFIX: &str = "-stray";
 const MAX_NAME_BYTES: usize = 255;
 const PATIENCE: Duration = Duration::from_secs(10);
-/// After so many tries without progress, the log and the status name a stray.
+/// The number of attempts without progress after which a stray is logged and reported.
 const NOTEWORTHY_TRIES: u32 = 5;
-/// The log gives each reason once, and so many at most.
+/// The maximum number of distinct reasons logged for keeping a stray.
 const MOST_REASONS: usize = 10;
-/// How often an interrupted comparison begins again.
+/// The maximum number of restarts of an interrupted comparison.
 const MOST_RESTARTS: u32 = 5;
 const REFETCH_PAUSE: Duration = Duration::from_millis(100);
 
@@ -56,7 +56,7 @@ struct Replaced {
     progress: Progress,
     restarts: u32,
     vain_tries: u32,
-    /// The reasons that the log has given for keeping it.
+    /// The reasons for keeping the stray that were already logged.
     told: BTreeSet<String>,
 }
 
@@ -76,18 +76,18 @@ impl Replaced {
     }
 }
 
-/// How far the comparison has come.
+/// The progress of comparing a stray with the leader's log.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Progress {
     /// The batches before this place have expired.
     expired: Place,
-    /// The leader has shown the records from its log start to this offset.
+    /// The records from the leader's log start to this offset are verified.
     end: i64,
-    /// Where the comparison reads on.
+    /// The position at which the comparison resumes.
     piece: Place,
 }
 
-/// Why a stray is not deleted. The reasons follow "because".
+/// Why a stray is not deleted. Each string is logged after "because".
 enum Kept {
     ForGood(String),
     ForNow(String),
@@ -97,15 +97,15 @@ enum Kept {
 
 #[derive(Default)]
 pub(super) struct Strays {
-    /// Those that may be deleted, by their paths.
+    /// The strays that are candidates for deletion, by path.
     replaced: Mutex<BTreeMap<PathBuf, Replaced>>,
-    /// By log directory.
+    /// The cached stray listing of each log directory.
     listings: Mutex<BTreeMap<PathBuf, Listing>>,
-    /// The number of logs that were set aside since the start.
+    /// The number of logs quarantined since startup.
     additions: AtomicUsize,
 }
 
-/// All strays of a log directory with their sizes, after this many additions.
+/// The value of `additions` at listing time, and a directory's strays with their sizes.
 type Listing = (usize, Vec<(PathBuf, u64)>);
 
 impl Strays {
@@ -163,11 +163,11 @@ async fn pace(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), Kep
     Ok(())
 }
 
-/// Gives a stray the name of a deleted partition first, so that a start finishes the work after a crash.
+/// Renames a stray like a deleted partition first, so that a restart finishes the deletion.
 fn delete(path: &Path) -> Result<(), String> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let mut deleted = format!("{}-delete", name.trim_end_matches(SUFFIX));
-    // A long topic's name fills a stray's, and the new suffix is one letter longer.
+    // The directory name may already be at the limit, and the new suffix is one byte longer.
     if deleted.len() > MAX_NAME_BYTES {
         deleted.remove(0);
     }
@@ -176,7 +176,7 @@ fn delete(path: &Path) -> Result<(), String> {
 }
 
 impl Replicas {
-    /// Leaves only the logs that `image` expects on this broker.
+    /// Quarantines the logs that `image` does not assign to this broker.
     pub(super) fn set_strays_aside(&self, image: &MetadataImage) {
         let expected = |found: &TopicPartition| {
             let topic = image.topics.topic(&found.topic)?;
@@ -188,23 +188,23 @@ impl Replicas {
         *self.strays.replaced() = replaced.into_iter().map(|(it, log)| (log.dir(), it)).filter(|(path, _)| is_stray(path)).collect();
     }
 
-    /// Sets aside the log of a replica that the cluster has taken from this broker while it ran.
+    /// Quarantines the log of a replica that was reassigned while this broker was running.
     pub(super) fn set_replaced_aside(&self, log: &Log) {
         let (name, replaced) = (log.topic_partition(), Replaced::of(log));
         if let Err(failure) = self.log_dirs.mark_stray(name) {
-            return error!("the log of {name} could not be set aside: {failure}");
+            return error!("the log of {name} could not be quarantined: {failure}");
         }
         let path = log.dir();
         warn!(
-            "set {name} aside as {}, because it was replaced before it could learn whether an election has lost its records",
+            "quarantined {name} as {}, because it was replaced before it could learn whether an election has lost its records",
             path.display()
         );
         self.strays.replaced().extend(replaced.filter(|_| is_stray(&path)).map(|it| (path, it)));
         self.strays.additions.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Returns the bytes of the former replicas in a log directory, with `deletes` only of those that stay.
-    /// It lists the directory again only after a log has been set aside.
+    /// Returns the size of a log directory's strays; with `deletes`, only of those that will be
+    /// kept. The listing is cached until another log is quarantined.
     #[doc(hidden)]
     pub fn stray_bytes(&self, log_dir: &Path, deletes: bool) -> u64 {
         let size = |stray: &Path| fs::list(stray).into_iter().flatten().filter_map(|file| fs::size(&file).ok()?).sum();
@@ -220,8 +220,8 @@ impl Replicas {
         bytes
     }
 
-    /// Deletes the strays whose records the cluster has. `rate` returns how many bytes a second that may
-    /// fetch, or `None` to stop it. The next call goes on with the doubtful ones.
+    /// Deletes the strays whose records the cluster has. `rate` returns the fetch limit in bytes
+    /// per second, or `None` to stop. The next call resumes with the unverified strays.
     #[doc(hidden)]
     pub async fn delete_replaced_strays(&self, rate: impl Fn() -> Option<u64>) {
         let all = self.strays.replaced().clone();
@@ -266,8 +266,8 @@ impl Replicas {
 
     async fn judge(&self, path: &Path, stray: &mut Replaced, rate: &impl Fn() -> Option<u64>) -> Result<(), Kept> {
         if stray.progress != Progress::default() {
-            // The cluster may have lost what an earlier try has seen. Going on from there only spares it the
-            // same fetches for as long as something holds the comparison up.
+            // The cluster may have lost records that an earlier attempt verified. Resuming only
+            // avoids repeating fetches while the comparison is blocked.
             self.compare_rest(path, stray, rate).await?;
             (stray.progress, stray.restarts) = (Progress::default(), stray.restarts + 1);
             if stray.restarts > MOST_RESTARTS {

@@ -1,6 +1,6 @@
-//! Switches the tiering of a log off (KIP-950). The replica that leads at that moment gives up its remote
-//! records at once. Any other *drains*: it stays tiered, without uploads and local retention, until its
-//! disk has what the others have. So it can be elected meanwhile, and serves the rest from the store.
+//! Disables tiering for a log (KIP-950). The current leader drops its remote records at once. Other
+//! replicas *drain*: they stay tiered, without uploads or local retention, until their disk has
+//! what the others have. If elected meanwhile, they serve the rest from remote storage.
 //!
 //! Differs: in Kafka each replica starts at its own first segment, and an election deletes the difference.
 
@@ -32,14 +32,14 @@ impl Replicas {
         self.tiers.state().draining.contains_key(name)
     }
 
-    /// Gives a log its topic's `config`, or has it drain.
+    /// Applies the topic's tiering `config` to a log, or starts draining it.
     pub(super) fn switch_tiering(&self, log: &Log, config: Option<TierConfig>, has_followers: bool, has_led: bool) {
         let (name, Some(remote)) = (log.topic_partition(), self.tiers.remote.get()) else { return self.set_tier_config(log, config) };
         let is_off = config.is_none() && has_followers && (log.was_tiered() || may_be_switched_off(&self.host.image(), &name.topic));
-        // A log that is whole now may be about to continue after the store.
+        // Even a fully local log may be about to be rebuilt from remote storage.
         let may_drain = is_off && (log.is_tiered() || log.relies_on_store());
-        // A log of Apache Kafka has no sign. Then only an earlier start shows it, which a stale checkpoint
-        // can feign.
+        // Apache Kafka's logs have no tiering marker. The only hint is a log start below the local
+        // start, which a stale checkpoint can also cause.
         let was_tiered = is_off || (config.is_none() && has_followers && log.relies_on_store());
         let is_shortened = was_tiered && log.local_log_start_offset() > 0;
         let has_changed = {
@@ -60,8 +60,7 @@ impl Replicas {
         }
     }
 
-    /// Calls `backfill` for the partitions whose tiering was switched off, until it succeeds. Called about
-    /// once a second.
+    /// Retries `backfill` for partitions whose tiering was disabled. Called about once a second.
     #[doc(hidden)]
     pub fn backfill_with(&self, backfill: impl Fn(&Arc<Partition>) -> Result<(), String>) {
         if !self.loaded.load(Ordering::SeqCst) {
@@ -76,7 +75,7 @@ impl Replicas {
             };
             let (outcome, drains) = (backfill(&partition), self.is_draining(&name));
             let Err(problem) = outcome else {
-                // A change of the configs meanwhile asks for another look.
+                // A concurrent config change schedules another check.
                 let mut state = self.tiers.state();
                 if drains && !state.switched_off.contains_key(&name) {
                     state.draining.entry(name.clone()).and_modify(|is_done| *is_done = true);
@@ -90,7 +89,7 @@ impl Replicas {
                 3 => warn!("{name}: this replica may lack its leader's oldest records, which are lost if it is elected: {problem}"),
                 _ => {}
             }
-            // The store's objects wait for a replica that drains, so its pauses stay short.
+            // Deleting remote objects waits for a draining replica, so keep its backoff short.
             let due_ms = self.host.clock.monotonic_ms() + (1000 << (tries / 4).min(if drains { 4 } else { 10 }));
             self.tiers.state().switched_off.entry(name).or_insert((due_ms, tries + 1));
         }

@@ -361,7 +361,7 @@ fn a_process_acts_only_under_its_own_registration() {
     assert_eq!((followed(&it), dir.path().join("t-0").exists()), (None, false));
     it.publish(&[register(5, 50)]);
     assert_eq!((followed(&it), it.replicas.host().broker_epoch()), (Some((2, 3)), 50));
-    // It is replaced, and its successor is elected.
+    // A new process replaces this one, and is elected.
     it.publish(&[register(6, 60)]);
     assert_eq!((followed(&it), it.replicas.host().broker_epoch()), (None, 50));
     it.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader: BROKER, ..Default::default() }.into()]);

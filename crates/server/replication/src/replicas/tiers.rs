@@ -1,5 +1,5 @@
-//! Gives the logs of tiered topics their configs, or refuses them on a broker without the store. Also
-//! closes segments early for their upload, and fetches leader epochs that were lost.
+//! Applies tiering configs to logs, or keeps them offline on a broker without remote storage. Also
+//! rolls segments early for upload, and recovers missing leader epochs.
 //!
 //! Invariant: a refused partition has no log, and its files stay as they are. The controller is told
 //! that its directory is lost, so other replicas lead and Metadata lists this one as offline.
@@ -23,10 +23,10 @@ use crate::leader_session::PartitionKey;
 use crate::partition::Partition;
 use crate::tier::{RemoteTier, is_tiered};
 
-/// A follower that keeps failing must not make its leader cut the log into tiny segments.
+/// The minimum interval between rolls for followers, so a failing one cannot cause tiny segments.
 const ROLL_FOR_FOLLOWERS_AGAIN_MS: u64 = 20_000;
-/// How many of the latest epochs, and of the first, are tried for the record before the first known
-/// epoch. A restore leaves a million between them.
+/// How many of the newest and of the oldest epochs are probed for the record before the first known
+/// epoch. A restore leaves a gap of a million epochs between them.
 const EPOCHS_TRIED: i32 = 1000;
 const EPOCHS_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -39,7 +39,7 @@ pub(super) struct Tiers {
     pub(super) remote: OnceLock<Arc<dyn RemoteTier>>,
     /// Some partitions refuse appends; see [`Replicas::keep_room_for_uploads`].
     pub(super) spares_disk: AtomicBool,
-    /// The lock is a leaf.
+    /// No other lock is taken while this one is held.
     state: Mutex<State>,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct State {
     rolled_for_followers: BTreeMap<TopicPartition, u64>,
     /// The logs that lack epochs, each with the time of its next try and the number of tries.
     incomplete: BTreeMap<TopicPartition, (u64, u32)>,
-    /// Likewise the logs that may lack records of another replica, because tiering was switched off.
+    /// The logs that may need backfill after tiering was disabled, with retry time and count.
     pub(super) switched_off: BTreeMap<TopicPartition, (u64, u32)>,
     /// The logs that stay tiered although their topic is not, and whether their backfill is done.
     pub(super) draining: BTreeMap<TopicPartition, bool>,
@@ -68,7 +68,7 @@ impl Tiers {
         self.state().refused.contains(&key)
     }
 
-    /// Returns whether that is a change.
+    /// Sets whether a partition is offline for lack of tiering. Returns whether that changed.
     pub(super) fn set_refused(&self, key: PartitionKey, is_refused: bool) -> bool {
         let mut state = self.state();
         let has_changed = if is_refused { state.refused.insert(key) } else { state.refused.remove(&key) };
@@ -100,7 +100,7 @@ impl Replicas {
         self.tiers.state().refused.len()
     }
 
-    /// Returns how often a partition was refused or taken back.
+    /// Returns how often a partition entered or left the set of rejected tiered partitions.
     #[doc(hidden)]
     pub fn refusal_changes(&self) -> u64 {
         self.tiers.state().refusal_changes
@@ -126,8 +126,8 @@ impl Replicas {
         }
     }
 
-    /// As [`Replicas::set_tier_config`], for a log that was just created. Unless its partition is as new,
-    /// it may stand in the place of a log that was lost.
+    /// As [`Replicas::set_tier_config`], for a newly created log. Unless the partition is new too,
+    /// the log may be replacing a lost one.
     pub(super) fn tier_new_log(&self, log: &Log, config: Option<TierConfig>, registration: &PartitionRegistration) {
         if config.is_some() && (registration.partition_epoch, registration.leader_epoch) != (0, 0) {
             // A failure has taken the directory offline.
@@ -158,7 +158,7 @@ impl Replicas {
         true
     }
 
-    /// Applies a change of configs to a partition's tiering. Returns whether it has got or lost its log.
+    /// Applies a tiering config change. Returns whether the partition gained or lost its log.
     pub(super) fn configure_tier(&self, partition: &Partition, image: &MetadataImage) -> bool {
         // A topic that is gone has no configs, which does not switch its tiering off.
         let Some(topic) = image.topics.topic_by_id(partition.topic_id()) else { return false };
@@ -182,13 +182,13 @@ impl Replicas {
         was_refused
     }
 
-    /// Passes on which logs have asked for a look.
+    /// Notifies the tiering service of the logs that need attention.
     #[doc(hidden)]
     pub fn wake_tier(&self, partitions: &BTreeSet<TopicPartition>) {
         let Some(remote) = self.tiers.remote.get() else { return };
         for log in partitions.iter().filter_map(|name| self.log_dirs.log(name)).filter(|log| log.is_tiered()) {
             remote.wake(log.topic_partition());
-            // A move or a rebuild may have brought too few epochs. Looking now could wait for a disk.
+            // A move or rebuild may have lost epochs. Checking now could block on disk.
             self.tiers.state().incomplete.entry(log.topic_partition().clone()).or_default();
         }
     }
@@ -216,7 +216,7 @@ impl Replicas {
         }
     }
 
-    /// Fetches the epochs of remote records for the logs that have lost them. Called about once a second.
+    /// Recovers missing leader epochs from remote storage. Called about once a second.
     #[doc(hidden)]
     pub async fn complete_histories(&self) {
         let (Some(remote), now_ms) = (self.tiers.remote.get(), self.host.clock.monotonic_ms()) else { return };
@@ -253,8 +253,8 @@ async fn complete_history(remote: &dyn RemoteTier, partition: &Partition) -> Res
     }
 }
 
-/// Returns a history that begins before the record at `offset` of `epoch`. The segment with that record
-/// proves it. Otherwise the latest epoch that has uploaded the record before has replaced all others.
+/// Returns a leader epoch history that starts before `offset` of `epoch`. It comes from the segment
+/// with that record, or else from the latest epoch that uploaded the preceding record.
 async fn epochs_before(remote: &dyn RemoteTier, partition: &Partition, epoch: i32, offset: i64) -> Result<Vec<(i32, i64)>, String> {
     let recent = (epoch - EPOCHS_TRIED).max(0);
     let mut places = vec![(epoch, offset)];

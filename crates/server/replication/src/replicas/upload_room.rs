@@ -17,7 +17,7 @@ use crate::partition::Partition;
 const MOST_SPARED_BYTES: u64 = 2 << 30;
 
 impl Replicas {
-    /// Called about once a second.
+    /// Blocks or unblocks writes to tiered partitions by free space. Called about once a second.
     #[doc(hidden)]
     pub fn keep_room_for_uploads(&self) {
         let mut short = self.log_dirs.healths();

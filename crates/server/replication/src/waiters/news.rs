@@ -3,7 +3,7 @@
 //! Invariant: a [`Watch`] fires at most once. So a session that its client has abandoned costs each
 //! partition one wake-up, and holds on to no partition.
 //!
-//! The lock is a leaf.
+//! No other lock is taken while this module's lock is held.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
@@ -12,22 +12,22 @@ use ottla_wire::internal::sync::Mutex;
 
 use super::Waiter;
 
-/// The end of a watch that has not ended.
+/// The `ended_ms` of a watch that is still active.
 const OPEN: u64 = u64::MAX;
 
-/// What one session shares with the partitions that it watches.
+/// The changed partitions of one fetch session, shared with the partitions that it watches.
 #[derive(Debug, Default)]
 pub struct News {
     inbox: Mutex<Inbox>,
     /// When the session's last request arrived.
     last_fetch_ms: AtomicU64,
-    /// The follower wants its response now, and no request has taken that wish yet.
+    /// Set when the follower requests an early response, until a fetch consumes the flag.
     is_hurried: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct Inbox {
-    /// The places in the session of the partitions that have changed.
+    /// The session indexes of the partitions that have changed.
     places: Vec<usize>,
     waiter: Option<Arc<Waiter>>,
 }
@@ -38,12 +38,12 @@ impl News {
         self.last_fetch_ms.store(now_ms, Ordering::Release);
     }
 
-    /// Returns the places of the partitions that have changed since the last call.
+    /// Drains the session indexes of the changed partitions.
     pub fn take(&self) -> Vec<usize> {
         std::mem::take(&mut self.inbox().places)
     }
 
-    /// Has news wake `waiter` instead of an earlier one, and at once if some is not taken yet.
+    /// Sets the waiter to wake on a change, and wakes it at once if changes are pending.
     pub fn send_to(&self, waiter: &Arc<Waiter>) {
         let mut inbox = self.inbox();
         inbox.waiter = Some(Arc::clone(waiter));
@@ -52,7 +52,7 @@ impl News {
         }
     }
 
-    /// Ends the wait of the request that waits, or else that of the next one.
+    /// Makes the waiting fetch, or else the next one, respond at once.
     pub fn hurry(&self) {
         self.is_hurried.store(true, Ordering::Release);
         self.inbox().waiter.iter().for_each(|waiter| waiter.wake());
@@ -63,7 +63,7 @@ impl News {
         self.is_hurried.load(Ordering::Acquire) && self.is_hurried.swap(false, Ordering::AcqRel)
     }
 
-    /// Begins a watch for the partition at this place in the session.
+    /// Starts watching the partition at this session index.
     pub fn watch(self: &Arc<Self>, place: usize) -> WatchGuard {
         WatchGuard(Arc::new(Watch { news: Arc::clone(self), place, ended_ms: AtomicU64::new(OPEN) }))
     }
@@ -73,7 +73,7 @@ impl News {
     }
 }
 
-/// A session's wish to hear of the next change of one partition.
+/// A fetch session's one-shot subscription to the next change of a partition.
 #[derive(Debug)]
 pub struct Watch {
     news: Arc<News>,
@@ -94,7 +94,7 @@ impl Watch {
         of_session.min(self.ended_ms.load(Ordering::Acquire))
     }
 
-    /// Ends the watch and tells the session, unless it has ended before. Returns the waiter to wake.
+    /// Ends the watch and notifies the session, if still active. Returns the waiter to wake.
     #[must_use]
     pub(super) fn fire(&self) -> Option<Arc<Waiter>> {
         let mut inbox = self.end().then(|| self.news.inbox())?;
@@ -109,7 +109,7 @@ impl Watch {
     }
 }
 
-/// The session's end of a watch. Dropping it ends the watch.
+/// Ends its watch when dropped.
 #[derive(Debug)]
 pub struct WatchGuard(Arc<Watch>);
 

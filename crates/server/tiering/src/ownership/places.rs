@@ -1,9 +1,9 @@
-//! Tells a cluster from a copy of its disks, which has its tokens too and would win the store from an
-//! idle original.
+//! Distinguishes a cluster from a clone of its disks, which has the same ownership tokens and could
+//! take the store from an idle original.
 //!
-//! A broker's place is its advertised hosts, and the path and creation time of its metadata directory.
-//! `__remote_log_owner` lists the places. Only a broker at one of them changes the store, and only such
-//! a broker adds others. So a cluster can move one broker at a time, and a clone cannot begin.
+//! A broker's *place* is its advertised hosts, and the path and creation time of its metadata
+//! directory. Only a broker at a place listed in `__remote_log_owner` changes the store or adds
+//! places. So a cluster can move one broker at a time, but a clone is locked out.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,7 +22,7 @@ use super::{State, Tiering};
 /// brokers then see it in the registration, which has no field to spare.
 pub fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
     let path = metadata_dir.canonicalize().unwrap_or_else(|_| metadata_dir.to_owned());
-    // Not every file system has this time. The inode cannot stand in, because some renumber it.
+    // Not every file system has a creation time. Inode numbers are not stable on all either.
     let created = path.metadata().and_then(|it| it.created()).ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
     let checksum = crc32c::crc32c(format!("{} {}", path.display(), created.unwrap_or_default().as_nanos()).as_bytes());
     let (high, low) = random.halves();
@@ -39,7 +39,7 @@ fn places(image: &MetadataImage) -> Vec<String> {
     image.cluster.brokers.values().map(|it| place(it)).collect()
 }
 
-/// Vouches for brokers as they join or move, because this one may be gone when they need the store.
+/// Records brokers' locations as they join or move, as this one may be gone when they need it.
 pub(crate) async fn follow(tiering: Arc<Tiering>) {
     let mut failures = 0_u32;
     loop {
@@ -60,7 +60,7 @@ pub(crate) async fn follow(tiering: Arc<Tiering>) {
 }
 
 impl Tiering {
-    /// The metadata has that of an earlier process, or of the original, until this one has registered.
+    /// Returns this broker's location, once it has registered. Before that, the metadata is stale.
     fn own_place(&self) -> Option<String> {
         let is_registered = self.replicas.host().is_registered();
         self.replicas.host().image().cluster.broker(self.broker_id()).filter(|_| is_registered).map(|it| place(it))
@@ -70,7 +70,7 @@ impl Tiering {
         self.own_place().is_some_and(|own| state.notes.places.is_empty() || state.notes.places.contains(&own))
     }
 
-    /// Fails for a broker at an unknown place, until another vouches for it or the operator confirms it.
+    /// Fails for a broker at an unknown location, until a known broker or the operator confirms it.
     pub(super) async fn check_is_no_clone(&self, state: &mut State) -> Result<(), String> {
         if !self.is_in_place(state) {
             self.ownership.read_notes(state).await?;

@@ -1,5 +1,4 @@
-//! Lets an operator give the store to this cluster, unless that would destroy records which only the store
-//! has.
+//! Lets an operator transfer the store to this cluster, unless remote-only records would be lost.
 
 use std::cmp::Reverse;
 
@@ -23,25 +22,25 @@ pub(super) const TAKEOVER: &str = "remote.log.storage.takeover";
 
 impl Tiering {
     pub(super) fn takes_over(&self, code: &str) -> bool {
-        // A dynamic code that was used up must not hide a newer one in the properties.
+        // A spent takeover code in the dynamic config must not hide a newer one in the properties.
         [&self.config.current(), self.config.static_config()]
             .iter()
             .any(|config| config.value(TAKEOVER).as_str().map(str::trim) == Some(code))
     }
 
-    /// Fails if another cluster has continued a partition of this one, as the original of an old copy or a
-    /// restored successor has. Then takes back that cluster's deletions.
+    /// Fails if another cluster, such as this clone's original or a restored successor, has written
+    /// past this one in any partition. Otherwise reverts that cluster's log start offsets.
     pub(super) async fn prepare_takeover(&self, notes: &Notes, found: &Found) -> Result<(), String> {
         let image = self.replicas.image();
-        // Then nothing speaks of another cluster, and the leaders that have lost their logs with the
-        // notes answer nobody until the takeover is done.
+        // If the ownership records were lost, nothing indicates another cluster, and leaders that
+        // lost their logs with them serve no requests until the takeover is done.
         let has_lost_notes = image.topics.topic(OWNER_TOPIC).is_some() && notes.lack_own_marker(found, &self.ownership.cluster_id);
         self.check_backups_are_not_ahead(&image, has_lost_notes).await?;
         self.check_segments_are_not_ahead(&image, has_lost_notes).await?;
         if has_lost_notes { Ok(()) } else { self.store_own_log_starts(&image, found).await }
     }
 
-    /// Readers of the store could not tell the two histories apart.
+    /// Fails if remote segments are ahead of this cluster, as readers would mix up the two logs.
     async fn check_segments_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
         let mut segments = self.storage().list(None).await.map_err(text)?;
         segments.retain(|listed| listed.is_whole);
@@ -72,8 +71,8 @@ impl Tiering {
         Ok(())
     }
 
-    /// This cluster's next backup would replace or continue them. Another cluster's backups of the
-    /// coordinators' topics do not count, because any cluster that runs continues those.
+    /// Fails if backups are ahead of this cluster, whose next backup would replace or extend them.
+    /// Coordinator topics are exempt, because any running cluster appends to them.
     async fn check_backups_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
         let (topics, store) = (&self.ownership.topics, Store::new(self.storage().clone()));
         for (topic_id, partition) in logs::partitions(&store).await.map_err(text)? {
@@ -94,7 +93,7 @@ impl Tiering {
         Ok(())
     }
 
-    /// Another cluster's start would delete this one's records, as soon as the marker is this one's.
+    /// Overwrites another cluster's log starts, which would delete records after the takeover.
     async fn store_own_log_starts(&self, image: &MetadataImage, found: &Found) -> Result<(), String> {
         let storage = self.storage();
         for (topic_id, partition) in LogStarts::partitions(storage).await.map_err(text)? {
@@ -134,8 +133,8 @@ fn waits(cause: String) -> String {
 
 fn refusal(topic: &TopicImage, partition: i32, offset: i64, objects: &str) -> String {
     format!(
-        "{TAKEOVER} is not obeyed, because another cluster has continued {}-{partition} in the store near offset {offset}, or this one \
-         has lost that log; bring the records back with ottla restore, or give this cluster a copy of the store without {objects}",
+        "{TAKEOVER} is not applied, because another cluster has continued {}-{partition} in the store near offset {offset}, or this \
+         one has lost that log; bring the records back with ottla restore, or give this cluster a copy of the store without {objects}",
         topic.name
     )
 }

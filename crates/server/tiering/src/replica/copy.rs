@@ -1,5 +1,4 @@
-//! Moves segments from the disk to the store: the leader uploads them, and each replica then lets its
-//! own go. Source: `RLMCopyTask`.
+//! Uploads segments on the leader, and releases local copies on replicas. Source: `RLMCopyTask`.
 
 use std::sync::Arc;
 
@@ -57,7 +56,7 @@ impl Round<'_> {
         None
     }
 
-    /// Says so if an upload has waited for longer than any transaction may take.
+    /// Returns a warning if an upload has waited longer than the maximum transaction timeout.
     pub(super) fn hanging_transaction(&mut self) -> Option<String> {
         let offset = self.history.last_stable_offset;
         self.memory.awaited_offset.filter(|_| offset < self.history.high_watermark)?;
@@ -85,10 +84,10 @@ impl Round<'_> {
         self.finish_upload().await
     }
 
-    /// It is tried again by itself, so that an outage of the metadata topic does not cost an upload.
+    /// Records a finished upload. Retried alone, so a metadata outage causes no re-upload.
     async fn finish_upload(&mut self) -> Result<(), String> {
         let Some(segment) = self.memory.unannounced.as_deref().cloned() else { return Ok(()) };
-        // A log changes only at its end while it leads, so the uploaded bytes are still its own.
+        // A leader's log is append-only, so if it still leads, the uploaded bytes are still valid.
         self.replica.partition.leader_log(self.role.leader_epoch.unwrap_or(-1)).map_err(|code| code.message())?;
         self.tiering.announce(std::slice::from_ref(&segment), SegmentState::CopyFinished).await?;
         self.memory.unannounced = None;

@@ -1,7 +1,6 @@
-//! Has a replica that was elected with an empty log, or one that has lost its end, continue after the
-//! records in the store.
+//! Recovers a leader elected with an empty or truncated log: it continues after the remote records.
 //!
-//! Differs: in Kafka it gives their offsets out again, and then deletes all remote segments.
+//! Differs: Kafka reuses their offsets, and then deletes all remote segments.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +16,16 @@ use crate::lists::not_ready;
 use crate::status::QUIET_FAILURES;
 use crate::{key_of, text, view};
 
-/// A list that takes longer counts as a failure, so that the operator hears of it.
+/// The timeout for loading the segment list, after which a failure is reported.
 const LIST_PATIENCE: Duration = Duration::from_secs(10);
 
 fn advice(error: impl std::fmt::Display) -> String {
-    format!("{error}; mend the store, or give its records up by switching the topic's tiering off")
+    format!("{error}; repair the store, or give its records up by switching the topic's tiering off")
 }
 
 impl Round<'_> {
     pub(super) async fn inherit(&mut self) -> Result<(), String> {
-        // The metadata here is about to follow the partition's, which wakes this task.
+        // The published image lags the partition. Its update will wake this task.
         let Some(leader_epoch) = self.role.leader_epoch else { return Ok(()) };
         let (tiering, partition) = (self.tiering, Arc::clone(&self.replica.partition));
         let seems_short =
@@ -42,8 +41,8 @@ impl Round<'_> {
             && tiering.replicas.log_dirs().previous_broker_epoch() < 0
             && let Ok((unlisted, starts)) = self.search_store().await
         {
-            // A log that the disk has kept is believed, like one with records, so an outage does not stop
-            // it. This only catches a crash between the creation of a log and that of its sign.
+            // An existing log is trusted even if empty, so a store outage does not block it. This
+            // only catches a crash between creating a log and writing its marker file.
             self.inheritance(leader_epoch, &unlisted, &starts).await?
         } else {
             unchanged
@@ -60,8 +59,8 @@ impl Round<'_> {
         self.catch_up().await
     }
 
-    /// Returns whether the list knows of records beyond the log of an only replica. Nearly every such log is
-    /// whole, so it does not wait for ever for a list whose brokers are down.
+    /// Returns whether the segment list has records beyond a sole replica's log. Such logs are
+    /// nearly always complete, so the wait for an unavailable list is bounded.
     async fn check_end(&mut self, leader_epoch: i32) -> Result<bool, String> {
         // A snapshot was either taken while the broker ran, or lacks the epoch of its next run. Between two
         // runs lies one epoch without a leader.
@@ -103,7 +102,7 @@ impl Round<'_> {
             tiering.check_store(false).await?;
             Ok::<_, String>((listed, tiering.log_starts(&self.replica.partition).await.map_err(advice)?))
         };
-        // A partition with very many objects gets its time in the end.
+        // The timeout grows with each failure, so that very large partitions eventually succeed.
         let failures = self.memory.failures.get(&Step::Inherit).map_or(0, |failure| failure.count);
         let patience = LIST_PATIENCE * (1 << failures.saturating_sub(QUIET_FAILURES).min(6));
         let (mut listed, starts) = timeout(patience, listings).await.map_err(|_| advice("the store does not answer"))??;
@@ -146,7 +145,7 @@ impl Round<'_> {
                 return Ok(self.without_records(start));
             }
         }
-        // A leader that runs Apache Kafka leaves only its deletions.
+        // An Apache Kafka leader stores no log start, so infer it from the deleted segments.
         let deleted_below = if has_records { 0 } else { list.deleted_below() };
         Ok(self.without_records(starts.of(&history.epochs).max(deleted_below)))
     }

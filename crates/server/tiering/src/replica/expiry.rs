@@ -20,7 +20,7 @@ impl Round<'_> {
             // The retention may have been raised while this broker was paused.
             self.tiering.catch_up_with_controller().await?;
             let offset = self.start_by_retention().await?;
-            // Retention frees the disk, so it goes on while the store fails. Then that step tries again.
+            // Retention frees the disk, so it continues during a store outage.
             let is_failing = self.memory.failures.contains_key(&Step::Start);
             if offset > self.history.log_start_offset && (is_failing || self.store_log_start(offset).await.is_err()) {
                 self.again_in(0);
@@ -58,7 +58,7 @@ impl Round<'_> {
         self.look()
     }
 
-    /// Deletes some of the listed segments that are needless and past their grace time.
+    /// Deletes a batch of obsolete remote segments whose grace period has passed.
     pub(super) async fn delete(&mut self) -> Result<(), String> {
         let garbage = self.garbage()?;
         let mut ids = self.past_grace_time(&garbage)?;
@@ -86,7 +86,7 @@ impl Round<'_> {
         let start = self.history.log_start_offset;
         let passed = segments.partition_point(|segment| segment.end_offset < start);
         if passed > 0 && self.role.is_tiered {
-            // Without its segments, nothing else in the store says how far the log has come.
+            // Without the segments, only the stored log start records the log's position.
             self.store_log_start(start).await?;
         } else if passed > 0 {
             segments.truncate(passed);
@@ -140,7 +140,7 @@ impl Round<'_> {
         Ok(due)
     }
 
-    /// Returns whether the store has all that the log needs of a segment in other segments.
+    /// Returns whether other remote segments cover everything that the log needs from this one.
     async fn is_replaced(&self, segment: &SegmentMetadata) -> Result<bool, String> {
         let known_start = self.replica.partition.isr_log_start_offset().map_err(|code| code.message())?;
         let is_known = known_start >= self.history.log_start_offset.min(segment.end_offset + 1);
@@ -170,7 +170,7 @@ impl Round<'_> {
         let (abandoned_uploads, had_segments) = self.view(|view| (view.list.abandoned_uploads(), !view.list.topic().is_empty()))?;
         // A restored cluster lists no segment that had expired before.
         let had_segments = had_segments || (self.history.log_start_offset > 0 && is_restored(&self.tiering.replicas.image()));
-        // The last leader may not have got to its sweep, and a list that was cut does not show what it lost.
+        // The previous leader may not have swept, and a truncated list does not show what it lost.
         if abandoned_uploads != self.memory.swept_uploads || (had_segments && self.memory.swept_as != Some(self.role)) {
             self.plan_sweep();
         }
@@ -214,7 +214,7 @@ impl Round<'_> {
             self.check_none_drains().await?;
         }
         tiering.delete_unlisted(&leftovers, &|| self.has_role()).await?;
-        // The last of those uploads may have been given up a moment ago, so one more sweep follows.
+        // The last upload may have been abandoned just now, so sweep once more.
         some_wait |= std::mem::replace(&mut self.memory.swept_uploads, abandoned_uploads) != abandoned_uploads;
         self.memory.unswept_since_ms = some_wait.then(|| self.now_ms());
         self.memory.swept_as = Some(self.role);

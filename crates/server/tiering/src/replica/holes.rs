@@ -1,7 +1,7 @@
-//! Mends a list that lacks segments which have left the disk, from the manifests in the store. That is
-//! needed when `__remote_log_metadata` was lost or cut, and after a restore.
+//! Repairs gaps in the remote segment list from the manifests in the store. This is needed after
+//! `__remote_log_metadata` was lost or truncated, and after a restore.
 //!
-//! Differs: Kafka raises the log start over what its list lacks.
+//! Differs: Kafka advances the log start past the missing segments.
 
 use std::sync::Arc;
 
@@ -70,8 +70,8 @@ impl Round<'_> {
         (stored, unreadable)
     }
 
-    /// A local segment that was lost with its indexes looks like former compaction, so readers wait
-    /// there for this check. If the store has records in the gap, the disk gives up all before them.
+    /// Checks local offset gaps, where readers wait because a lost segment looks like compaction.
+    /// If the store has records in a gap, the local segments before it are dropped.
     async fn shed_gaps(&mut self) -> Result<(), String> {
         if !self.log.has_unchecked_gaps() || self.highest_remote_offset < self.history.local_log_start_offset {
             self.log.note_checked_gaps();

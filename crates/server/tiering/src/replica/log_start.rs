@@ -1,4 +1,4 @@
-//! Keeps a leader's log start and the one in the store in step. Each follows the other if that is ahead.
+//! Synchronizes a leader's log start offset with the one in the store. The higher one wins.
 
 use super::{Round, SEARCHES};
 
@@ -16,8 +16,7 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Has a leader that was not in sync take over the deletions that it has missed. Returns whether it
-    /// has all.
+    /// Applies the deletions that an out-of-sync leader missed. Returns whether it has caught up.
     async fn learn_log_start(&mut self) -> Result<bool, String> {
         let (tiering, replica) = (self.tiering, self.replica);
         if !self.memory.may_be_set_back && (!replica.partition.may_have_missed_start() || self.view(|view| view.list.topic().is_empty())?) {

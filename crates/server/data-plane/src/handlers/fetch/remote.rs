@@ -1,8 +1,8 @@
 //! The part of a Fetch that lies below the local start of tiered partitions. A follower is told to
 //! rebuild its log, and any other reader gets records from the bucket. Source: `DelayedRemoteFetch`.
 //!
-//! Differs: records from the disk wait for those from the bucket only when two responses have left
-//! without them. Kafka always waits.
+//! Differs: local records wait for a pending remote read only after two responses were sent without
+//! its records. Kafka always waits.
 
 use ottla_replication::waiters::Waiter;
 use ottla_server_common::request_context::RequestContext;
@@ -25,7 +25,7 @@ pub(super) fn is_needed(pass: &Pass) -> bool {
     pass.results.iter().any(|(_, data)| is_remote(data))
 }
 
-/// Continues a request whose last read has met a remote offset.
+/// Finishes a fetch in which at least one offset is only in remote storage.
 pub(super) async fn complete(
     broker: &Broker,
     ctx: &RequestContext,
@@ -70,7 +70,7 @@ async fn give_way(round: &Round, ctx: &RequestContext) {
     ctx.waited.add(asleep.elapsed());
 }
 
-/// A follower needs the leader's log start for its rebuild.
+/// Adds the log start offset and high watermark, which a follower needs to rebuild its log.
 fn add_offsets(pass: &mut Pass, partitions: &[Found]) {
     for ((_, data), partition) in pass.results.iter_mut().zip(partitions).filter(|((_, data), _)| is_remote(data)) {
         if let Ok(log) = partition.clone().and_then(|partition| partition.log()) {

@@ -21,7 +21,7 @@ use crate::dispatch::{self, DispatchError, Handled};
 use crate::net::login::Session;
 use crate::net::socket::Socket;
 
-/// The most requests of a connection that wait at the same time. Kafka's producers send five.
+/// The maximum number of pipelined requests per connection. Kafka's producers send five.
 const MAX_WAITING: usize = 8;
 
 type Outcome = Result<Handled, DispatchError>;
@@ -79,7 +79,7 @@ pub(super) async fn serve<'a>(
         peer.connection.used(arrived);
         let mut work: Work<'a> = Box::pin(dispatch::handle(role, peer, frame));
         // No response is written meanwhile. A client that does not read could otherwise stall a
-        // request that holds its turn in the append queue.
+        // request that holds a permit in the append queue.
         let outcome = run_until(work.as_mut(), peer).await;
         if let Some(outcome) = outcome {
             // The next requests must not be appended if this one ends the connection.

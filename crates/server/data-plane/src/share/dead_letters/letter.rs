@@ -1,7 +1,7 @@
 //! The records of a dead letter queue: their headers, and the copies of keys and values. Sources:
 //! `ShareGroupDLQStateManager.headers`, `ShareGroupDLQRecordFetcher`.
 //!
-//! Differs: a letter that should have a copy and has none says why, in one more header.
+//! Differs: if the original record cannot be copied, an extra header gives the reason.
 
 use bytes::Bytes;
 use ottla_log::storage::log::Log;
@@ -16,7 +16,7 @@ use crate::share::share_partition::DeadRecord;
 pub(super) const CHUNK_BYTES: usize = 1 << 20;
 const NO_RECORD: &str = "the topic has no record at this offset";
 
-/// What a letter has of its record.
+/// How much of the original record a dead-letter record carries.
 pub(super) enum Content {
     /// The group does not ask for copies.
     HeadersOnly,
@@ -24,7 +24,7 @@ pub(super) enum Content {
         key: Option<Bytes>,
         value: Option<Bytes>,
     },
-    /// Why there is no copy.
+    /// The key and value could not be copied, for this reason.
     Uncopied(String),
 }
 
@@ -59,7 +59,7 @@ impl Letter {
     }
 }
 
-/// Returns a batch of the first letters that fit into `max_bytes`, at least one, and their number.
+/// Batches as many dead-letter records as fit `max_bytes`, at least one. Also returns their count.
 pub(super) fn batch(
     letters: &[Letter],
     group_id: &str,
@@ -83,8 +83,8 @@ pub(super) fn batch(
     Ok((builder.finish()?, count))
 }
 
-/// Reads the log once, and returns letters with copies for the first of these sorted records, at
-/// least one. A record above `max_bytes` is not copied. `remote` has their batches if the disk does not.
+/// Builds dead-letter records for a non-empty prefix of the sorted `records`, with one log read.
+/// Records above `max_bytes` are not copied. `remote` holds batches that are not on disk.
 pub(super) fn copy(log: &Log, remote: Option<&Bytes>, records: &[DeadRecord], max_bytes: usize) -> Result<Vec<Letter>, String> {
     let mut copier = Copier { records, letters: Vec::new(), copied_bytes: 0, max_bytes };
     copier.skip_to(log.log_start_offset(), "the record was deleted from its topic");
@@ -104,7 +104,7 @@ pub(super) fn copy(log: &Log, remote: Option<&Bytes>, records: &[DeadRecord], ma
         let (Some(wanted), header) = (copier.wanted(), batch.header()) else { break };
         let end = header.last_offset().saturating_add(1);
         if wanted.offset < end && !header.is_control() {
-            // The error `None` ends the visit, so that the rest of the batch is not inflated.
+            // `Err(None)` stops early, so that the rest of the batch is not decompressed.
             let visited = batch.visit_records::<Option<BatchError>>(DecompressionLimits::default(), |record| {
                 copier.offer(record.offset, record.key, record.value);
                 if copier.wanted().is_some() { Ok(()) } else { Err(None) }
@@ -118,7 +118,7 @@ pub(super) fn copy(log: &Log, remote: Option<&Bytes>, records: &[DeadRecord], ma
     Ok(copier.letters)
 }
 
-/// Pairs dead records with those of a log, in the order of their offsets.
+/// Matches undeliverable offsets with the log's records, in offset order.
 struct Copier<'a> {
     records: &'a [DeadRecord],
     letters: Vec<Letter>,
@@ -127,12 +127,12 @@ struct Copier<'a> {
 }
 
 impl Copier<'_> {
-    /// Returns the next record without a letter, unless enough has been copied.
+    /// Returns the next record to copy, or `None` once enough has been copied.
     fn wanted(&self) -> Option<DeadRecord> {
         self.records.get(self.letters.len()).copied().filter(|_| self.copied_bytes < CHUNK_BYTES)
     }
 
-    /// Makes letters without copies for the records before `offset`.
+    /// Adds headers-only dead-letter records for the offsets before `offset`.
     fn skip_to(&mut self, offset: i64, reason: &str) {
         while let Some(record) = self.wanted().filter(|record| record.offset < offset) {
             self.letters.push(Letter::uncopied(record, reason));

@@ -1,11 +1,11 @@
 //! Dead letter queues of share groups (KIP-1191). Source: `ShareGroupDLQStateManager`.
 //!
-//! A record that is rejected, or was delivered too often, becomes *archiving*. The [`writer`] makes
-//! a [`letter`] for it, appends that to the group's [`queue`], and then archives the record. Both
-//! states are persisted, so the next leader continues the work, and may repeat a letter.
+//! A record that is rejected or exceeds the delivery limit becomes *archiving*. The [`writer`]
+//! appends a dead-letter record to the group's [`queue`], then archives the original. Both states
+//! are persisted, so the next leader continues, and may write a duplicate.
 //!
-//! Invariant: while its group names a queue, an archiving record is archived only after all
-//! replicas in sync have its letter. Differs: Kafka archives it also if the queue fails.
+//! Invariant: while its group names a queue, an archiving record is archived only after the ISR has
+//! its dead-letter record. Differs: Kafka archives it also if the queue fails.
 //!
 //! This file has the configs and counters of groups.
 
@@ -23,7 +23,7 @@ use ottla_service::exposition::{Exposition, Labels};
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Semaphore;
 
-/// So many partitions of one group write at once, so that a slow queue leaves turns for others.
+/// The maximum concurrent writes per group, so that one slow queue cannot take all permits.
 const TURNS_OF_A_GROUP: usize = 4;
 
 /// Returns whether the group's undeliverable records go to a queue.
@@ -39,7 +39,7 @@ fn is_true(image: &MetadataImage, resource: &ConfigResource, name: &str) -> bool
     image.configs.value(resource, name).is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }
 
-/// What the partitions of one group have in common on this broker.
+/// A group's dead-letter write permits and counters on this broker.
 struct Group {
     turns: Semaphore,
     records: AtomicU64,
@@ -64,8 +64,9 @@ impl Groups {
         }))
     }
 
-    /// Forgets groups without a queue, and warns of queues that the cluster's level turns off. Our
-    /// controller refuses those, but Apache's does not, and an operator may lower the level later.
+    /// Drops groups without a queue, and logs queues that `share.version` disables. ottla's
+    /// controller rejects those, but Kafka's does not, and an operator may downgrade the feature
+    /// later.
     pub(super) fn publish(&self, delta: &MetadataDelta, image: &MetadataImage) {
         let check = |group: &ConfigResource| match queue_name(image, group) {
             None => drop(self.lock().remove(&group.name)),

@@ -35,7 +35,7 @@ const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
 /// How long an append waits for the replicas.
 const TIMEOUT_MS: u16 = 30_000;
 
-/// The partition of a queue that takes the letters of one share partition.
+/// The queue partition that receives the dead-letter records of one share partition.
 pub(super) struct Queue<'a> {
     pub(super) name: &'a str,
     topic_id: Uuid,

@@ -1,8 +1,8 @@
 //! Moves archiving records to their queue, with one task for each share partition that has some.
 //! Source: `SharePartition.initiateDLQAndArchive`.
 //!
-//! Invariant: a task holds copies of records only during its turn. Records that wait are ranges of
-//! offsets in their share partition, which `share.partition.max.record.locks` limits.
+//! Invariant: a task holds copies of records only while it has a permit. Records that wait are
+//! ranges of offsets in their share partition, which `share.partition.max.record.locks` limits.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,16 +28,16 @@ use crate::context::Broker;
 use crate::share::share_partition::DeadRecord;
 use crate::share::{Loaded, ShareError, State, Write, log_batches};
 
-/// So many share partitions write at once.
+/// The maximum number of share partitions that write concurrently.
 const TURNS: usize = 16;
 const RECORDS_OF_A_TURN: usize = 1000;
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
-/// The log does not get the first failures, because a new topic or a new leader causes a few.
+/// The number of initial failures that are not logged, as a new topic or leader causes a few.
 const QUIET_FAILURES: u32 = 3;
-/// How often the log gets the same reason again.
+/// The interval at which a persistent failure is logged again.
 const REMINDER_MS: u64 = 60_000;
 
-/// What the tasks of a broker share.
+/// The state shared by a broker's dead-letter tasks.
 struct Writer {
     broker: Arc<Broker>,
     turns: Semaphore,
@@ -63,7 +63,7 @@ impl Writer {
         while continues(&loaded) {
             let Err(reason) = self.take_turn(&loaded, failures > 0).await else {
                 if told.take().is_some() {
-                    tracing::info!("dead letters of share group {group_id} from {source} no longer wait");
+                    tracing::info!("dead letters of share group {group_id} from {source} are no longer blocked");
                 }
                 failures = 0;
                 continue;
@@ -73,7 +73,7 @@ impl Writer {
             }
             let now_ms = self.broker.clock.monotonic_ms();
             if failures >= QUIET_FAILURES && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + REMINDER_MS) {
-                tracing::error!("dead letters of share group {group_id} from {source} wait, and hold the group back: {reason}");
+                tracing::error!("dead letters of share group {group_id} from {source} cannot be written, which blocks the group: {reason}");
                 told = Some((reason, now_ms));
             }
             tokio::time::sleep(PAUSES.exact(failures)).await;
@@ -93,14 +93,14 @@ impl Writer {
         Err(reason.to_owned())
     }
 
-    /// Fencing cannot answer this. A partition that only waits writes nothing, and a group that is
-    /// deleted and created again counts its epochs anew.
+    /// Returns whether the group's offsets were reset. Fencing cannot detect this: a waiting
+    /// partition writes nothing, and a recreated group restarts its epochs.
     async fn was_reset(&self, loaded: &Loaded) -> Result<bool, ShareStateError> {
         let own = match &loaded.lock().state {
             State::Active(partition) => partition.write_state(Vec::new()),
             _ => return Ok(false),
         };
-        // Only then have the writes of all its archiving records ended.
+        // Only an abandoned partition has finished the state writes of all its archiving records.
         let is_abandoned = loaded.is_abandoned();
         let differs = self.broker.shares.is_outdated(loaded).await?;
         if differs || !is_abandoned {
@@ -155,8 +155,7 @@ impl Writer {
         self.send(loaded, &group, &queue, &mut letters).await
     }
 
-    /// Returns the batches of the first records if only the bucket has them, and leaves the later records
-    /// to the next turn.
+    /// Reads the first records from remote storage if they are not local, and defers the rest.
     async fn read_remote(&self, loaded: &Loaded, log: &Log, records: &mut Vec<DeadRecord>) -> Result<Option<Bytes>, String> {
         let remote = log.log_start_offset()..log.local_log_start_offset();
         let first = records.iter().map(|record| record.offset).find(|offset| remote.contains(offset));
@@ -168,8 +167,8 @@ impl Writer {
         Ok(Some(bytes))
     }
 
-    /// Sends letters in their order. A refused batch is halved until the letter at fault is alone,
-    /// and that letter is then sent without its copy.
+    /// Sends dead-letter records in order. A rejected batch is bisected to find the offending
+    /// record, which is then sent with headers only.
     async fn send(&self, loaded: &Arc<Loaded>, group: &Group, queue: &Queue<'_>, mut letters: &mut [Letter]) -> Result<(), String> {
         let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
         let mut at_once = letters.len();
@@ -197,7 +196,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Counts letters that the queue has, and archives their records.
+    /// Counts the written dead-letter records, and archives the originals.
     async fn written(&self, loaded: &Arc<Loaded>, group: &Group, letters: &[Letter]) -> Result<(), String> {
         group.records.fetch_add(letters.len() as u64, Ordering::Relaxed);
         for letter in letters {
@@ -222,7 +221,7 @@ impl Writer {
 
     async fn archive(&self, loaded: &Arc<Loaded>, records: &[DeadRecord]) -> Result<(), String> {
         if loaded.is_abandoned() {
-            // The write has the start offset of this copy, which would undo a reset.
+            // The write carries the cached start offset, which would undo an offset reset.
             self.check_not_reset(loaded).await?;
         }
         let mut inner = loaded.lock();

@@ -5,7 +5,6 @@ use ottla_coordinator::share::batches::StateBatch;
 use super::{SharePartition, ShareSettings, archive, state_batch};
 use crate::share::in_flight::{Cause, RecordState, Run};
 
-/// A record that needs a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeadRecord {
     pub(crate) offset: i64,
@@ -46,8 +45,7 @@ impl SharePartition {
         state_batches
     }
 
-    /// Ends the delivery of the records before the log's start, without forgetting those among them
-    /// that may still need a dead letter.
+    /// Ends delivery below the log start offset, but keeps records that may need a dead letter.
     pub(super) fn archive_before(&mut self, log_start_offset: i64) {
         let last_offset = log_start_offset - 1;
         self.in_flight.update(self.start_offset, last_offset, |_, run| {

@@ -9,7 +9,7 @@ use ottla_service::exposition::{Exposition, Labels};
 const DAY_MS: f64 = 86_400_000.0;
 
 const COUNTERS: [(Outcome, &str, &str); 5] = [
-    (Outcome::Authenticated, "successful_authentication", "Connections that were let in."),
+    (Outcome::Authenticated, "successful_authentication", "Successfully authenticated connections."),
     (Outcome::Refused, "failed_authentication", "Connections whose TLS handshake or login failed."),
     (Outcome::Reauthenticated, "successful_reauthentication", "Sessions that were renewed."),
     (Outcome::RefusedAgain, "failed_reauthentication", "Sessions whose renewal failed."),
@@ -32,7 +32,7 @@ pub(super) fn logins(out: &mut Exposition, node: &Node) {
     }
 }
 
-/// `own` belongs to the endpoint for metrics.
+/// Writes certificate expiry metrics. `own` is the metrics endpoint's TLS config.
 pub(super) fn certificates(out: &mut Exposition, node: &Node, own: Option<&ServerTls>) {
     let (now_ms, gates, mut samples) = (node.clock.now_ms(), node.authentication.gates(), Vec::new());
     let listeners = gates.iter().map(|gate| (gate.listener.as_str(), gate.tls.as_ref())).chain([(METRICS_LISTENER, own)]);

@@ -49,7 +49,7 @@ pub(super) fn errors(out: &mut Exposition, node: &Node) {
     );
 }
 
-/// Writes what the metadata says. The caller has checked that this node has some.
+/// Writes the cluster metrics from the image, which must not be empty.
 pub(super) fn cluster(out: &mut Exposition, node: &Node, image: &MetadataImage) {
     let partitions = || image.topics.iter().flat_map(|topic| topic.partitions.values());
     let (active, fenced): (Vec<_>, Vec<_>) = image.cluster.brokers.values().partition(|broker| !broker.fenced);
@@ -60,7 +60,7 @@ pub(super) fn cluster(out: &mut Exposition, node: &Node, image: &MetadataImage) 
     gauge("offlinepartitionscount", "Partitions without a leader.", partitions().filter(|partition| !partition.has_leader()).count());
     gauge(
         "preferredreplicaimbalancecount",
-        "Partitions that another than their first replica leads.",
+        "Partitions that are not led by their preferred replica.",
         partitions().filter(|partition| partition.has_leader() && partition.leader != partition.preferred_replica()).count(),
     );
     gauge("activebrokercount", "Brokers that are not fenced.", active.len());
@@ -86,7 +86,7 @@ pub(super) fn cluster(out: &mut Exposition, node: &Node, image: &MetadataImage) 
     );
 }
 
-/// Writes how far this node has applied the metadata. The caller has checked that it has some.
+/// Writes the metadata offset and lag metrics. The image must not be empty.
 pub(super) fn applied(out: &mut Exposition, node: &Node, image: &MetadataImage, quorum: Option<&QuorumDescription>) {
     let applied = image.provenance;
     // A leader writes an empty record twice a second, but only while others follow it. So the age of
@@ -105,7 +105,7 @@ pub(super) fn applied(out: &mut Exposition, node: &Node, image: &MetadataImage, 
     for group in METADATA_GROUPS {
         let mut gauge = |name: &str, help: &str, value: f64| out.value(&format!("kafka_server_{group}_{name}"), help, value);
         gauge("last_applied_record_offset", "The offset of the last metadata record that the broker has applied.", applied.offset as f64);
-        gauge("last_applied_record_timestamp", "The time of that record, in milliseconds.", applied.timestamp_ms as f64);
+        gauge("last_applied_record_timestamp", "The time of the broker's last applied metadata record, in milliseconds.", applied.timestamp_ms as f64);
         gauge("last_applied_record_lag_ms", lag_help, lag_ms);
         let errors = flag(node.controller.has_failed());
         gauge("metadata_load_error_count", "1 once metadata could not be read.", errors);
@@ -150,7 +150,7 @@ pub(super) fn quorum(out: &mut Exposition, quorum: &QuorumDescription, now: &Rea
     }
     for (name, label) in [("raftmetrics_current_state", "current_state"), ("raft_metrics_current_state_info", "state")] {
         let state = [(Labels::one(label, quorum.state), 1.0)];
-        out.gauge(&format!("kafka_server_{name}"), "1, with this node's part in the metadata quorum.", state);
+        out.gauge(&format!("kafka_server_{name}"), "Always 1; the label has this node's role in the metadata quorum.", state);
     }
     if leads {
         // A voter that has not fetched in this epoch has no known end, so it lacks the whole log.

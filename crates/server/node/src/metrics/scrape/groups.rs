@@ -32,7 +32,7 @@ const GROUPS_BY_STATE: [(GroupType, &str, &[&str]); 4] = [
 /// The positions of each group in each topic.
 type Readers<'a> = BTreeMap<(&'a str, &'a str), Vec<(TopicPartition, Position)>>;
 
-/// `per_partition` says whether single partitions have series.
+/// Writes the group metrics, with per-partition series if `per_partition` is set.
 pub(super) async fn groups(out: &mut Exposition, broker: &Broker, per_partition: bool) {
     let groups = broker.groups.group_sizes().await;
     by_type_and_state(out, &groups);
@@ -101,7 +101,7 @@ fn offset_lag(position: &Position) -> Option<i64> {
 fn by_topic(out: &mut Exposition, readers: &Readers<'_>, now_ms: i64) {
     let labels: Vec<Labels> = readers.keys().map(|&(group, topic)| Labels::new([("consumergroup", group), ("topic", topic)])).collect();
     let mut sum = |name: &str, help: &str, figure: fn(&Position) -> Option<i64>| {
-        // A sum with an unknown part is left out, because it would look as if the group had caught up.
+        // Omit a sum with an unknown term, which would look as if the group had caught up.
         let sums = readers.values().map(|positions| positions.iter().map(|(_, it)| Some(figure(it)? as f64)).sum::<Option<f64>>());
         out.gauge(&format!("kafka_consumergroup_{name}"), help, labels.iter().zip(sums).filter_map(|(labels, sum)| Some((labels, sum?))));
     };
@@ -127,12 +127,12 @@ fn by_topic(out: &mut Exposition, readers: &Readers<'_>, now_ms: i64) {
 pub(super) fn share_coordinator(out: &mut Exposition, broker: &Broker, per_partition: bool) {
     out.count(
         "kafka_server_share_coordinator_metrics_write",
-        "Writes of what share groups have done in partitions.",
+        "Writes of share group state.",
         broker.share_coordinator.writes() as f64,
     );
     out.gauge(
         "kafka_server_share_coordinator_metrics_last_pruned_offset",
-        "The offset up to which a partition of the share groups' states was last cut.",
+        "The offset up to which a partition of the share group state topic was last pruned.",
         broker.share_coordinator.pruned().into_iter().filter(|_| per_partition).map(|(partition, offset)| {
             let labels = Labels::new([("topic", topic_name::SHARE_GROUP_STATE), ("partition", &partition.to_string())]);
             (labels, offset as f64)

@@ -21,10 +21,10 @@ use ottla_wire::protocol::messages::fetch_response::{AbortedTransaction, Fetchab
 use ottla_wire::protocol::records::Records;
 use tokio::time::Instant;
 
-/// The limits of one scrape.
+/// The time and byte limits of one scrape.
 const TIMEOUT: Duration = Duration::from_millis(500);
 const MAX_BYTES: usize = 4 << 20;
-/// The time after which a topic that a leader has denied this broker is requested again.
+/// The retry interval for a topic that a leader did not authorize this broker to read.
 const DENIAL_RETRY: Duration = Duration::from_secs(3600);
 
 /// Fills in the next records. Each element of `readers` has the positions of a group in one topic.

@@ -21,7 +21,7 @@ pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
     let TelemetryCounters { pushes, throttled, unknown_subscriptions } = telemetry.counters();
     counter("plugin_export", "Metrics taken from clients.", pushes);
     counter("throttle", "Requests about client metrics that came too early.", throttled);
-    counter("unknown_subscription_request", "Metrics of clients that answered another subscription than theirs.", unknown_subscriptions);
+    counter("unknown_subscription_request", "Telemetry pushes with an unknown subscription id.", unknown_subscriptions);
 }
 
 pub(super) fn damage(out: &mut Exposition) {
@@ -49,7 +49,7 @@ pub(super) fn fetch_sessions(out: &mut Exposition, broker: &Broker) {
     out.value("kafka_server_fetchsessioncache_numincrementalfetchpartitionscached", "Partitions in fetch sessions.", partitions as f64);
     out.count(
         "kafka_server_fetchsessioncache_incrementalfetchsessionevictions",
-        "Fetch sessions that had to make room for others.",
+        "Fetch sessions that were evicted.",
         broker.fetch_sessions.evictions() as f64,
     );
 }
@@ -77,8 +77,7 @@ pub(super) fn process(out: &mut Exposition) {
     let Some((_, after)) = status.rsplit_once(')') else { return };
     let fields: Vec<u64> = after.split_whitespace().map(|field| field.parse().unwrap_or(0)).collect();
     let (ticks, page) = (rustix::param::clock_ticks_per_second() as f64, rustix::param::page_size() as f64);
-    // The fields are numbered as in proc(5). The first two, the process id and the name, are not in
-    // the list.
+    // Fields are numbered as in proc(5). The first two, pid and name, are not in `fields`.
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or(0) as f64;
     out.count("process_cpu_seconds", "Processor time used.", (field(14) + field(15)) / ticks);
     out.value("process_virtual_memory_bytes", "Address space in use.", field(23));

@@ -19,13 +19,12 @@ const LATE_TRANSACTION_BUFFER_MS: i64 = 5 * 60 * 1000;
 
 /// The current state of a replica on this broker.
 struct Replica {
-    /// They are empty if single partitions have no series.
+    /// Empty if per-partition series are disabled.
     labels: Labels,
     registration: Arc<PartitionRegistration>,
     /// `None` while its directory is offline.
     log: Option<Arc<Log>>,
-    /// The number of replicas that must be in sync, or `None` if this broker does not lead the
-    /// partition.
+    /// The effective `min.insync.replicas`, or `None` if this broker is not the leader.
     min_isr: Option<i64>,
     /// 0 while its disk is stalled.
     producer_id_count: usize,
@@ -91,7 +90,7 @@ fn replicas(broker: &Broker, per_partition: bool) -> Vec<Replica> {
     partitions.iter().map(replica).collect()
 }
 
-/// `per_partition` says whether single partitions have series.
+/// Writes the partition metrics, with per-partition series if `per_partition` is set.
 pub(super) fn partitions(out: &mut Exposition, broker: &Broker, image: &MetadataImage, per_partition: bool) {
     let replicas = replicas(broker, per_partition);
     counts(out, broker, &replicas);
@@ -109,7 +108,7 @@ pub(super) fn partitions(out: &mut Exposition, broker: &Broker, image: &Metadata
 /// Returns the partitions without a leader if this broker reports on them. The unfenced broker with
 /// the lowest id does, because all their replicas may be dead.
 fn leaderless<'a>(image: &'a MetadataImage, broker: &Broker) -> Vec<(Labels, &'a PartitionRegistration)> {
-    // The partitions learn of an election before the image does, and no series may occur twice.
+    // Local replicas see an election before the image does, so avoid duplicate series.
     let is_led = |topic: &str, index: i32| broker.replicas.partition(topic, index).is_ok_and(|partition| partition.is_leader());
     let mut found = Vec::new();
     if image.cluster.brokers.values().filter(|other| !other.fenced).map(|other| other.id).min() == Some(broker.node_id()) {
@@ -217,7 +216,7 @@ pub(super) fn directories(out: &mut Exposition, broker: &Broker, now: &Readings,
         "1 for a log directory whose disk has held up a request for a second or more.",
         healths.iter().map(|(path, health)| (Labels::one("logDirectory", &path.display().to_string()), flag(health.is_stalled()))),
     );
-    let help = "Directories with committed records that a follower has cut because the leader lacks them; see ottla check.";
+    let help = "Directories with committed records that a follower truncated because the leader lacks them; see ottla check.";
     out.value("kafka_log_logmanager_cutcommittedrecordsdirectorycount", help, broker.replicas.log_dirs().cut_records_count() as f64);
     let repairs = &broker.replicas.host().repairs;
     out.value(
@@ -234,7 +233,7 @@ pub(super) fn directories(out: &mut Exposition, broker: &Broker, now: &Readings,
     let flushes = Distribution { recent: now.flushes.since(&earlier.flushes), total: now.flushes.clone() };
     out.summary(
         "kafka_log_logflushstats_logflushrateandtimems",
-        "Milliseconds that writing a segment to disk for good took.",
+        "Milliseconds that flushing a segment to disk took.",
         &[(Labels::none(), flushes)],
     );
 }
@@ -243,7 +242,7 @@ pub(super) fn cleaner(out: &mut Exposition, broker: &Broker) {
     let metrics = broker.replicas.log_dirs().cleaner_metrics();
     let since_ms = if metrics.last_run_ms == 0 { -1 } else { broker.clock.now_ms() - metrics.last_run_ms };
     let mut gauge = |name: &str, help: &str, value: f64| out.value(&format!("kafka_log_{name}"), help, value);
-    gauge("logcleaner_cleaner_recopy_percent", "How much of what the last compaction read it kept.", metrics.recopy_percent);
+    gauge("logcleaner_cleaner_recopy_percent", "The share of its input that the last compaction kept.", metrics.recopy_percent);
     gauge("logcleaner_max_clean_time_secs", "Seconds that the last compaction took.", metrics.clean_time_ms as f64 / 1000.0);
     gauge(
         "logcleaner_max_buffer_utilization_percent",

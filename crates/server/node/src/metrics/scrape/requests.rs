@@ -45,7 +45,7 @@ pub(super) fn requests(out: &mut Exposition, now: &Readings, earlier: &Readings)
     );
     out.summary(
         "kafka_network_requestmetrics_throttletimems",
-        "Milliseconds that a quota then silenced the connection for.",
+        "Milliseconds for which a quota throttled the connection.",
         &durations(|api| &api.throttle),
     );
 }

@@ -1,7 +1,8 @@
 //! Decides how the new directories of a container are formatted, and has `kafka-storage` do it.
 //!
-//! Invariant: a node whose settings name any other node joins it or refuses to start. It never founds
-//! a cluster of its own, because clients would see a different part of the records on each node.
+//! Invariant: a node whose settings name any other node joins it or refuses to start. It never
+//! bootstraps a cluster of its own, because clients would see a different part of the records on
+//! each node.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -21,10 +22,10 @@ use tempfile::NamedTempFile;
 use super::say;
 use crate::node::{founding, missing_disk};
 
-/// The cluster id of `apache/kafka`, for containers that are told none.
+/// The default cluster id of the `apache/kafka` image.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-/// What `kafka-storage` requires, and a node without roles chooses for itself.
+/// The properties that `kafka-storage` requires, as a single node without roles defaults them.
 const ROLES_OF_SOLE_NODE: &str = "process.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n\
     listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\ncontroller.quorum.bootstrap.servers=localhost:9093\n";
 
@@ -54,7 +55,7 @@ pub(super) fn if_new(
         return Ok(());
     }
     directory_names::check(config.originals())?;
-    // A container that is started again has its notes, and one that is created again has none.
+    // A restarted container keeps its recorded disk locations; a recreated one has none.
     missing_disk::check(&missing_disk::directories(config), "create the container again to start with an empty volume")?;
     if variables.flag(SKIP_FORMAT).map_err(Error::msg)? == Some(true) {
         bail!("{} is not formatted, and {SKIP_FORMAT} forbids it; run kafka-storage format first", config.metadata_log_dir.display());
@@ -94,7 +95,7 @@ pub(super) fn if_new(
     Ok(())
 }
 
-/// Resolves or refuses a reference, as the node does for PLAIN. Otherwise its text would log in.
+/// Resolves a config reference in a password, which would otherwise itself become the password.
 fn resolved_password(config: &BrokerConfig, user: &str, text: &str) -> anyhow::Result<String> {
     let providers = config.originals().iter().filter(|(name, _)| name.starts_with("config.providers"));
     let mut values: BTreeMap<String, String> = providers.map(|(name, value)| (name.clone(), value.clone())).collect_map();
@@ -114,7 +115,7 @@ fn quorum_option(config: &BrokerConfig, variables: Variables<'_>, others: Option
     }
     if let Some(found) = others.filter(|_| voters == [config.node_id]) {
         bail!(
-            "{found}, but this node is the only one in controller.quorum.voters and would found a cluster of its own; set \
+            "{found}, but this node is the only one in controller.quorum.voters and would bootstrap a cluster of its own; set \
              KAFKA_PROCESS_ROLES and the listeners, and either all voters or only the bootstrap servers"
         );
     }

@@ -1,5 +1,4 @@
-//! The health check of the image. It asks only the node itself, at its own ports and without
-//! credentials.
+//! The container health check. It contacts only the node's own ports, without credentials.
 //!
 //! Invariant: the check needs no other node and no advertised name. Docker Swarm puts a container's
 //! name into its DNS only when the container is healthy, so controllers would wait for each other for

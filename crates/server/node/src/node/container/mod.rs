@@ -96,7 +96,7 @@ fn launch(file: &Path) -> anyhow::Result<()> {
 fn small_cluster(config: &BrokerConfig, variables: Variables<'_>, is_alone: bool) -> Result<Vec<(&'static str, usize)>, String> {
     let initial = variables.get(INITIAL_CONTROLLERS)?.map_or(0, |list| list.split(',').filter(|voter| !voter.trim().is_empty()).count());
     let voters = config.quorum_voters().count().max(initial);
-    // The voters beside a node with both roles are taken for brokers too.
+    // If this node has both roles, assume that the other voters are brokers too.
     let counted = if is_alone { Some(1) } else { Some(voters).filter(|&voters| voters > 1 && config.is_controller()) };
     let brokers = counted.max(brokers_asked_for(config.originals()));
     if brokers.is_none() && voters < 3 {

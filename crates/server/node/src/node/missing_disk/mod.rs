@@ -1,12 +1,11 @@
-//! Tells a disk that is missing from one that is new.
+//! Distinguishes a missing disk from a new, empty one.
 //!
-//! Apache Kafka never formats a directory by itself, so it does not start without its disk. A node
-//! that is its whole cluster does, because that is how it begins, and begins again after a wipe. An
-//! empty directory looks the same in all three cases, so the evidence must come from outside it:
-//! from `/etc/fstab` ([`mounts`]), or from what an earlier start has noted elsewhere ([`notes`]).
+//! Apache Kafka never formats a directory itself, so it cannot start without its disk. A
+//! single-node ottla does, on first start and after a wipe. An empty directory looks the same in
+//! all three cases, so the evidence comes from `/etc/fstab` ([`mounts`]) or from the location that
+//! an earlier start recorded ([`notes`]).
 //!
-//! Invariant: without evidence the node starts. So a file that cannot be read or written here never
-//! stops it.
+//! Invariant: without evidence the node starts, so an I/O error here never stops it.
 
 mod mounts;
 mod notes;
@@ -22,20 +21,19 @@ use self::mounts::Mounts;
 use self::notes::Notes;
 use super::founding;
 
-/// How the user of `ottla serve` says that the empty directory is meant.
-pub(super) const ON_PURPOSE: &str = "run 'ottla serve' once with --new-cluster to found a new, empty cluster";
+/// The hint that tells the user how to start with an empty directory on purpose.
+pub(super) const ON_PURPOSE: &str = "run 'ottla serve' once with --new-cluster to create a new, empty cluster";
 
-/// Refuses to start a node on unformatted directories if there is evidence that a disk is missing.
-/// It changes no file.
+/// Fails if the directories are unformatted and a disk appears to be missing. Changes no files.
 pub(super) fn check_node(config: &BrokerConfig) -> anyhow::Result<()> {
     let advice =
         if founding::other_nodes(config).is_some() { "format it with kafka-storage if it is meant to be empty" } else { ON_PURPOSE };
     check(&directories(config), advice)
 }
 
-/// As [`check_node`], for all directories of a node. `on_purpose` is the way to an empty node.
+/// As [`check_node`], for these directories. `on_purpose` is the hint for starting empty.
 pub(super) fn check(dirs: &[PathBuf], on_purpose: &str) -> anyhow::Result<()> {
-    // The node refuses by itself where only some are formatted, or one cannot be read.
+    // Normal startup already fails if only some are formatted, or one is unreadable.
     if dirs.iter().any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true)) {
         return Ok(());
     }
@@ -58,13 +56,13 @@ fn unmounted(path: &Path, mounts: &Mounts) -> Option<String> {
     Some(format!("{} of {} is not mounted", mounts.missing_above(path)?.display(), mounts::FSTAB))
 }
 
-/// Notes where the directories of a starting node lie. They are formatted by now, perhaps by a
-/// script that does so before each start, so evidence can only be a warning.
+/// Records the file system location of a node's directories. They are already formatted, perhaps by
+/// a script before each start, so signs of a missing disk only cause a warning.
 pub(super) fn note(config: &BrokerConfig) {
     let dirs = directories(config);
     let (mounts, notes) = (Mounts::read(), Notes::of_user(&dirs));
     for dir in &dirs {
-        // The note of a directory that has failed stays as it is.
+        // Keep the recorded location of a failed directory.
         let Ok(Some(MetaProperties { cluster_id, .. })) = MetaProperties::read(dir) else { continue };
         if let Some(evidence) = unmounted(dir, &mounts) {
             warn!("{evidence}, and mounting it will hide what is written to {}", dir.display());
@@ -76,7 +74,7 @@ pub(super) fn note(config: &BrokerConfig) {
             warn!("{} holds cluster {cluster_id} and no longer {}, and {evidence}", dir.display(), old.cluster_id);
         }
         if let Err(error) = notes.write(dir, &cluster_id, &mounts) {
-            info!("cannot note where {} lies, so only {} can show that its disk is missing: {error}", dir.display(), mounts::FSTAB);
+            info!("cannot record the location of {}, so only {} can show that its disk is missing: {error}", dir.display(), mounts::FSTAB);
         }
     }
 }

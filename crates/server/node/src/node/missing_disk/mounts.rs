@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 
 pub(super) const FSTAB: &str = "/etc/fstab";
 
-/// The most symbolic links in one path, as in Linux.
+/// The maximum number of symbolic links in one path, as in Linux.
 const MAX_LINKS: usize = 40;
 
 /// The types of file system whose id comes from their UUID. That of others, such as XFS, comes from
@@ -27,11 +27,10 @@ pub(super) struct Mounts {
     present: Vec<Mount>,
 }
 
-/// Where a directory lies, in terms that neither a reboot nor a service manager's sandbox changes.
-/// The default stands for an unknown place.
+/// A directory's location, stable across reboots and service sandboxes. The default means unknown.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Place {
-    /// The type of the file system, and its id if that lasts.
+    /// The file system type, and its id if that is stable across reboots.
     pub(super) file_system: String,
     /// The path from the root of that file system.
     pub(super) inside: String,
@@ -68,7 +67,7 @@ impl Mounts {
             return None;
         }
         let is_mounted = |point: &Path| point.parent().is_none() || self.present.iter().any(|mount| mount.point == point);
-        // To look at a mount of another program could hang, if it is that of a dead server.
+        // Avoid touching unrelated mounts: one from a dead network server could hang.
         let mut absent = self.wanted.iter().filter(|point| !is_mounted(point)).peekable();
         absent.peek()?;
         let path = resolve(path);
@@ -147,8 +146,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Returns the mounts of a machine with this fstab. Each of `mounted` is a root, a mount point
-    /// and a type.
+    /// Builds a mount table from an fstab and (root, mount point, type) entries.
     pub(in crate::node) fn machine(fstab: &str, mounted: &[(&str, &str, &str)]) -> Mounts {
         let line = |(root, point, kind): &(&str, &str, &str)| format!("36 35 98:0 {root} {point} rw shared:1 - {kind} /dev/x rw\n");
         let mountinfo: Vec<String> = [("/", "/", "xfs")].iter().chain(mounted).map(line).collect();

@@ -1,9 +1,8 @@
-//! What a node notes about its directories outside them, in its user's folder for state.
+//! Records the location of each data directory in a note file in the user's state directory.
 //!
-//! A note says on which file system a directory lies. That cannot tell a wipe from a directory that
-//! was moved away or covered on the same file system. So where the note lies on that file system too,
-//! it has a hard link to the directory's `meta.properties` beside it: the link is the file's last name
-//! only if the data was deleted.
+//! A note names the directory's file system. That cannot distinguish a wipe from a move or an
+//! overmount on the same file system. So if possible, the note comes with a hard link to
+//! `meta.properties`, whose link count drops to 1 only if the data was deleted.
 
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
@@ -16,7 +15,7 @@ use ottla_wire::common::inert::shell_word;
 
 use super::mounts::{Mounts, Place, resolve};
 
-/// The extension of the hard link.
+/// The file extension of the hard link.
 const LINK: &str = "link";
 
 /// The folder with the notes of all of a user's directories.
@@ -29,7 +28,7 @@ pub(super) struct Note {
 }
 
 impl Notes {
-    /// Returns the folder for a node with these directories, if there is a fit one.
+    /// Returns the notes directory for a node with these data directories, if one is suitable.
     pub(super) fn of_user(dirs: &[PathBuf]) -> Option<Notes> {
         Notes::choose(dirs, |name| std::env::var_os(name).map(PathBuf::from))
     }
@@ -38,7 +37,7 @@ impl Notes {
         let variable = |name: &str| variable(name).filter(|dir| dir.is_absolute());
         let folders = [
             variable("XDG_STATE_HOME").map(|dir| dir.join("ottla/disks")),
-            // A program that was given another place for its data leaves the real home alone.
+            // With `XDG_DATA_HOME` set, do not write to the real home directory.
             variable("XDG_DATA_HOME").map(|dir| dir.join("ottla-disks")),
             variable("HOME").filter(|home| home.is_dir()).map(|home| home.join(".local/state/ottla/disks")),
         ];
@@ -67,7 +66,7 @@ impl Notes {
         (noted == name).then(|| Note { cluster_id: cluster_id.to_owned(), place, link: file.with_extension(LINK) })
     }
 
-    /// Notes a formatted directory. It writes only what has changed.
+    /// Records a formatted directory's location, if it has changed.
     pub(super) fn write(&self, dir: &Path, cluster_id: &str, mounts: &Mounts) -> Result<(), StorageError> {
         let (file, name) = self.file(dir);
         let (link, meta) = (file.with_extension(LINK), dir.join(META_PROPERTIES));
@@ -78,13 +77,13 @@ impl Notes {
             fs::create_dir_all(&self.0)?;
             fs::remove_file(&link)?;
             self.remove_outdated(&meta);
-            // It fails between two mounts, and on file systems that have no links.
+            // Hard links fail across mounts, and on file systems that do not support them.
             has_changed |= std::fs::hard_link(&meta, &link).is_ok();
         }
         if has_changed { fs::write_atomically(&file, text.as_bytes()) } else { Ok(()) }
     }
 
-    /// Removes the notes of deleted directories, and those of `meta`'s under an earlier path.
+    /// Removes the notes of deleted directories, and notes of `meta`'s directory under an old path.
     fn remove_outdated(&self, meta: &Path) {
         let links = fs::list(&self.0).unwrap_or_default().into_iter().filter(|path| path.extension().is_some_and(|end| end == LINK));
         for link in links.filter(|link| is_last_name(link) == Some(true) || is_same_file(link, meta)) {
@@ -94,7 +93,7 @@ impl Notes {
 }
 
 impl Note {
-    /// Returns what shows that the noted data was not deleted from `dir`, but is somewhere else.
+    /// Returns evidence that the recorded data of `dir` is elsewhere rather than deleted.
     pub(super) fn evidence(&self, dir: &Path, mounts: &Mounts) -> Option<String> {
         if let Some(is_deleted) = is_last_name(&self.link) {
             let link = shell_word(&self.link.to_string_lossy());
@@ -109,7 +108,7 @@ impl Note {
     }
 }
 
-/// Returns `None` if there is no such link.
+/// Returns whether `link` is the file's only remaining hard link, or `None` if it is missing.
 fn is_last_name(link: &Path) -> Option<bool> {
     link.metadata().ok().map(|file| file.nlink() == 1)
 }

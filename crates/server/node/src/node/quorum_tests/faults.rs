@@ -72,8 +72,7 @@ async fn create_topic(node: &Node) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_keeps_its_metadata_from_a_quorum_that_was_founded_again() {
-    // The new quorum asks for a cut, offers a short snapshot, or offers one that is further than the
-    // broker's log.
+    // The new quorum demands truncation, or offers a snapshot behind or ahead of the broker's log.
     for (has_snapshots, writes) in [(false, 0), (true, 0), (true, 100)] {
         let mut cluster = Cluster::start(1, 1, &[("metadata.max.idle.interval.ms", "0")]).await;
         create_topic(cluster.node(0)).await;
@@ -195,7 +194,7 @@ mod closed_ports {
 
     use super::*;
 
-    /// A broker that consists of a port and the connection for its heartbeats.
+    /// A fake broker with only a port and a heartbeat connection.
     struct Shell {
         id: i32,
         epoch: i64,
@@ -278,7 +277,7 @@ mod closed_ports {
         walled.listener = None;
         let leader = cluster.leader().await;
         cluster.close(leader).await;
-        // The watch has judged the first broker by the time that it has judged a later one.
+        // Once the death watch has checked a later broker, it has checked the first one too.
         let mut later = Shell::register(&cluster, 12).await;
         later.listen(2).await;
         let node = cluster.node(cluster.leader().await);

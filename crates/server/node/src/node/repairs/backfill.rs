@@ -13,7 +13,7 @@ use tracing::info;
 
 use super::peer::Peer;
 
-/// Blocks.
+/// Backfills the partitions whose tiering was disabled. Blocks.
 pub(in crate::node) fn run(broker: &Broker) {
     broker.replicas.backfill_with(|partition| backfill(broker, partition).map_err(|error| error.to_string()));
 }
@@ -56,7 +56,7 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     let sources = [&source as &dyn Source];
     let mut rebuild = broker.replicas.log_dirs().begin_backfill(&log, &sources, start)?;
     rebuild.catch_up(|| broker.is_stopping())?;
-    // A leader that is not tiered has told its clients a later start.
+    // A non-tiered leader has already reported a later log start to its clients.
     if !drains && partition.leader_to_follow().is_none() {
         return Err(failed("it no longer follows"));
     }

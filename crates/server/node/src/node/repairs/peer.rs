@@ -16,7 +16,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::runtime::Handle;
 
 const FETCH_BYTES: i32 = 1 << 20;
-/// After this time the next replica is asked.
+/// The timeout after which the next replica is tried.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A replica on another broker. Its reads block.
@@ -26,7 +26,7 @@ pub(super) struct Peer<'a> {
     pub(super) id: i32,
     /// Its log start offset at the last read that succeeded.
     pub(super) log_start_offset: Cell<i64>,
-    /// The code in its last answer, unless it has given none.
+    /// The error code of its last response, if any.
     last_answer: Cell<Option<ErrorCode>>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> Peer<'a> {
         self.last_answer.get() == Some(ErrorCode::TopicAuthorizationFailed)
     }
 
-    /// Its error names the broker.
+    /// Queries the replica's offsets. The error names the broker.
     pub(super) fn offsets(&self) -> Result<PeerOffsets, String> {
         let asked = self.unless_stopping(self.broker.replicas.offsets_on(self.id, self.partition.topic_partition()));
         asked.unwrap_or_else(|| Err("the broker stops".to_owned()))

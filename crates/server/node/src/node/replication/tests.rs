@@ -27,7 +27,6 @@ use super::*;
 use crate::node::server::Server;
 
 const TOPIC: Uuid = Uuid::from_u128(0x7070);
-/// Long enough that only a hang reaches it.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Brokers 1, 2 and so on, each with a directory of its own.
@@ -96,7 +95,7 @@ impl Cluster {
         self.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, replicas, directories, ..Default::default() }.into()]);
     }
 
-    /// What a controller does with AlterPartition if nothing speaks against it.
+    /// Simulates a controller that accepts a valid AlterPartition request.
     fn alter_partition(&self, request: &AlterPartitionRequest) -> AlterPartitionResponse {
         let mut response = AlterPartitionResponse::default();
         for wanted in request.topics.iter().flat_map(|topic| &topic.partitions) {
@@ -141,8 +140,7 @@ impl Cluster {
         Ok(last_offset)
     }
 
-    /// Waits until every replica has the leader's records and its high watermark, and compares the
-    /// bytes.
+    /// Waits until all replicas match the leader's end and high watermark, then compares bytes.
     async fn replicas_are_equal(&self, leader: i32) {
         let end = self.log(leader).log_end_offset();
         for broker in 1..=self.servers.len() as i32 {
@@ -213,8 +211,7 @@ async fn a_deposed_leader_cuts_what_nobody_copied() {
     let cluster = Cluster::start(2, &[1, 2], &[1, 2], &[]).await;
     cluster.append(1, 5, 1).expect("appended");
     cluster.replicas_are_equal(1).await;
-    // The leader moves to and fro faster than anybody copies, and each leader writes a little
-    // (KAFKA-6361).
+    // Leadership alternates faster than replication, and each leader writes a little (KAFKA-6361).
     for leader in [2, 1, 2, 1, 2] {
         cluster.elect(leader);
         cluster.append(leader, 3, 1).expect("appended");
@@ -245,8 +242,7 @@ async fn too_few_replicas_in_sync_refuse_acks_all() {
     until("broker 2 left the ISR", || cluster.registration().isr == [1]).await;
     assert_eq!(cluster.append(1, 1, -1), Err(ErrorCode::NotEnoughReplicas));
     cluster.append(1, 1, 1).expect("acks=1 goes on");
-    // The high watermark stands below the minimum, because broker 2 may still have to lead
-    // (KAFKA-15583).
+    // Under min ISR the high watermark is frozen, as broker 2 may have to lead (KAFKA-15583).
     assert_eq!(cluster.log(1).high_watermark(), behind);
 }
 
@@ -367,7 +363,7 @@ fn log_that_starts_at(cluster: &Cluster, start: i64) -> Arc<Log> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_without_records_copies_the_leaders_from_its_start() {
-    // Inside the leader's log, at its end, after its end, and cut in a gap.
+    // Inside the leader's log, at its end, after its end, and truncated inside a gap.
     for (start, end) in [(1, 1), (3, 3), (100, 100), (1, 2)] {
         let cluster = led_with(&[0, 1, 2]).await;
         let own = log_that_starts_at(&cluster, start);

@@ -1,5 +1,5 @@
-//! Adds to the error of a failed start what the user can do, if that is known. The errors
-//! themselves keep Kafka's texts, because clients that alter configs read them too.
+//! Adds a suggested fix to startup errors. The errors themselves keep Kafka's messages, because
+//! clients that alter configs see them too.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

@@ -1,4 +1,4 @@
-//! Finds out what a start would refuse and warn of, for `ottla check --config`.
+//! A dry run of node startup for `ottla check --config`, which collects errors and warnings.
 //!
 //! It calls the functions that a start calls, in the same order, and leaves out those that write.
 //! Their errors are its problems, and the warnings that they log are its warnings. Unlike a start it
@@ -42,14 +42,14 @@ use crate::node::server::{check_config, open_listeners, tiering_config};
 use crate::node::start_error::StartError;
 use crate::node::{founding, missing_disk};
 
-/// How often the metadata log of a running node is read, because the node may remove a file meanwhile.
+/// The read attempts for a running node's metadata log, whose files may be deleted meanwhile.
 const READ_ATTEMPTS: usize = 5;
 
 /// A part of the node that is checked.
 #[derive(Clone, Copy)]
 struct Area {
     name: &'static str,
-    /// The next steps for a problem and for a warning whose text names none.
+    /// The default advice for errors and warnings whose message has none.
     after_problem: &'static str,
     after_warning: &'static str,
 }
@@ -62,11 +62,11 @@ const SETTINGS: Area = Area {
 const DIRECTORIES: Area = Area {
     name: "directories",
     after_problem: "check node.id and log.dirs, and that the node's own disks are mounted",
-    after_warning: "mend or replace the disk first",
+    after_warning: "repair or replace the disk first",
 };
 const METADATA: Area = Area {
     name: "metadata",
-    after_problem: "leave the node on Apache Kafka while that is so",
+    after_problem: "keep the node on Apache Kafka until this is resolved",
     after_warning: "make sure that nothing relies on this, or change it with kafka-configs",
 };
 const LISTENERS: Area = Area {
@@ -105,7 +105,7 @@ impl Check {
 
         let mut startable = config.clone();
         if is_running {
-            // The running node has its ports. On others the hosts can still be tried.
+            // The running node holds its ports, so test binding the hosts on free ports.
             startable.listeners.iter_mut().for_each(|endpoint| endpoint.port = 0);
         }
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime");
@@ -153,7 +153,7 @@ impl Check {
 
     fn add(&mut self, area: Area, is_problem: bool, text: String) {
         let next_step = if is_problem { area.after_problem } else { area.after_warning };
-        // A message of the node has its own next step after a semicolon.
+        // A message with a semicolon already includes its advice.
         let message = if text.contains("; ") { text } else { format!("{}; {next_step}", text.trim_end_matches('.')) };
         self.found.findings.push(StartFinding { area: area.name, is_problem, message });
     }
@@ -165,7 +165,7 @@ fn refused_setting(message: &str, properties: &BTreeMap<String, String>) -> Opti
     (properties.contains_key(name) && !directory_names::CONFIGS.contains(&name)).then(|| name.to_owned())
 }
 
-/// The broker would start, but without its replicas of tiered topics.
+/// Fails if the broker would start with its replicas of tiered topics offline.
 fn no_topic_is_refused(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
     match image.topics.iter().find(|topic| is_tiered(image, &topic.name)) {
         Some(topic) if config.is_broker() && !config.can_tier() => {
@@ -180,9 +180,10 @@ fn directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<
     let format = format_options(config, clock);
     if needs_formatting(&format).map_err(|error| advice::explained(error.into()))? {
         missing_disk::check_node(config)?;
-        // A start does not refuse this, but it would not be the node that the operator means.
+        // Startup would succeed, but with a new node instead of the one that the operator means.
         bail!(
-            "{} is not formatted, so a start would found a new, empty cluster; set log.dirs to the directories that have the node's data",
+            "{} is not formatted, so a start would create a new, empty cluster; set log.dirs to the directories that have the node's \
+             data",
             config.metadata_log_dir.display()
         );
     }

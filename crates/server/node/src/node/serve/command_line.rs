@@ -22,13 +22,12 @@ use super::remote;
 /// The address on which the node listens if neither the command line nor a file sets one.
 const DEFAULT_LISTEN: &str = "localhost:9092";
 
-/// The most nodes of `--nodes`.
+/// The maximum value of `--nodes`.
 pub(super) const MAX_NODES: u16 = 9;
 
 /// The data directory that former releases used if there was no home directory.
 const HOMELESS_DIR: &str = "ottla-data";
 
-/// The options from the command line.
 #[derive(Debug, Default)]
 pub(super) struct Options {
     data: Option<PathBuf>,
@@ -178,7 +177,7 @@ fn parse_override(text: &str) -> Result<(String, String), String> {
 
 /// Why a command line does not start a node.
 pub(super) enum Stop {
-    /// The user has asked for this text.
+    /// The user requested the help text.
     Help(clap::Error),
     /// The command line has a mistake, which is described in one line.
     Mistake(String),
@@ -263,7 +262,7 @@ impl Options {
         }
     }
 
-    /// Returns the words that each node of a cluster gets too.
+    /// Returns the arguments that are passed on to each node of a local cluster.
     pub(super) fn words_for_nodes(&self) -> Vec<String> {
         let mut words: Vec<String> =
             self.overrides.iter().flat_map(|(key, value)| ["--override".to_owned(), format!("{key}={value}")]).collect();
@@ -304,8 +303,7 @@ impl Options {
         }
         match &self.listen {
             Some(listen) => {
-                // The advertised addresses in the file belong to its listeners, which are replaced
-                // here.
+                // The file's advertised addresses belong to the replaced listeners.
                 all.remove("advertised.listeners");
                 let listeners = listeners_with(all, self.listener_name(), &listen_address(listen)?);
                 let drops_some = all.get("listeners").is_some_and(|old| old.split(',').count() > listeners.split(',').count());
@@ -356,8 +354,7 @@ impl Options {
     }
 }
 
-/// Returns the mistake in the form that all tools use: first what is wrong, then what to type
-/// instead.
+/// Formats a usage error like all other tools: what is wrong, then what to type instead.
 fn mistake(error: &clap::Error) -> String {
     let context = |kind| error.get(kind).map(ToString::to_string);
     match (error.kind(), context(ContextKind::InvalidArg)) {

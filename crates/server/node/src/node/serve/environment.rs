@@ -1,6 +1,5 @@
-//! Recognises the environment variables with which container images of Kafka set a broker's
-//! properties. `ottla serve` does not read these variables, and warns about them, because otherwise
-//! it would be hard to find out why a broker listens at another address than expected.
+//! Warns about the environment variables with which Kafka's container images set properties. `ottla
+//! serve` ignores them, which would otherwise be hard to diagnose.
 //!
 //! The names are those of the images `apache/kafka` and `confluentinc/cp-kafka` (`KAFKA_LOG_DIRS`
 //! means `log.dirs`) and `bitnami/kafka` (`KAFKA_CFG_LOG_DIRS`).

@@ -59,7 +59,7 @@ impl PlannedNode {
 
 /// What happens to a node's process.
 enum Event {
-    /// The line that it prints when clients can connect.
+    /// The node printed its ready line.
     Ready {
         id: u16,
         line: String,
@@ -266,7 +266,7 @@ async fn tell_of_services(mut input: ChildStdin) {
     }
 }
 
-/// Reports the node's line and its end.
+/// Sends events for a node's ready line and its exit.
 fn follow(id: u16, mut child: Child, events: &UnboundedSender<Event>) {
     if let Some(out) = child.stdout.take() {
         for line in BufReader::new(out).lines().map_while(Result::ok) {

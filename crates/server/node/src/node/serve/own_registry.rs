@@ -13,11 +13,10 @@ use ottla_control_plane::schema_validation::registry;
 use ottla_service::companion::Security;
 use ottla_wire::common::properties;
 
-/// The name of the service.
 pub(super) const SERVICE: &str = "schema-registry";
-/// The variable that tells a node that the line will come.
+/// The environment variable that tells a node to expect the settings on standard input.
 pub(super) const ON_STDIN: &str = "OTTLA_REGISTRY_ON_STDIN";
-/// Stands for the ends of lines in that line, and begins it.
+/// Starts the settings line, and replaces the line breaks within it.
 const SEPARATOR: &str = "\0";
 
 /// The settings, as the text of a properties file.
@@ -41,7 +40,7 @@ pub(super) fn line() -> Option<String> {
     SETTINGS.get().map(|text| format!("{SEPARATOR}{}\n", text.replace('\n', SEPARATOR)))
 }
 
-/// Takes a line of the standard input, and ignores any other than that of [`line`].
+/// Parses a line of standard input if it was produced by [`line`].
 pub(super) fn take_line(line: &[u8]) {
     let text = str::from_utf8(line).ok().and_then(|line| line.strip_prefix(SEPARATOR));
     if let Some(settings) = text.and_then(|text| properties::parse(&text.replace(SEPARATOR, "\n")).ok()) {
@@ -53,7 +52,7 @@ pub(super) fn take_line(line: &[u8]) {
 pub(super) fn add_to_file(path: &Path) -> io::Result<()> {
     let Some(text) = SETTINGS.get() else { return Ok(()) };
     let mut file = File::options().append(true).open(path)?;
-    // They may have a password.
+    // The settings may contain a password.
     file.set_permissions(Permissions::from_mode(0o600))?;
     file.write_all(text.as_bytes())
 }

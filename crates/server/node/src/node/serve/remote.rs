@@ -1,4 +1,4 @@
-//! `ottla serve --remote URL`: the properties for which it stands, and the checks of a start.
+//! `ottla serve --remote URL`: the properties that it implies, and its startup checks.
 //!
 //! The first start tries the store, and leaves the URL in a file that Apache Kafka ignores. A later
 //! start must name the same store, but does not wait for it, so that its outage stops no node.
@@ -17,8 +17,7 @@ const ENABLE: &str = "remote.log.storage.system.enable";
 const CLASS: &str = "remote.log.storage.manager.class.name";
 const URL: &str = "rsm.config.storage.url";
 
-/// A file may set these otherwise. Without the interval, a quiet partition would upload nothing for
-/// a week.
+/// Overridable defaults. Without the interval, a quiet partition would upload nothing for a week.
 const DEFAULTS: [(&str, &str); 3] =
     [("log.remote.storage.enable", "true"), ("remote.backup.enable", "true"), ("log.remote.upload.interval.ms", "600000")];
 
@@ -41,13 +40,12 @@ pub(super) struct Start<'a> {
     /// The value of `--remote`.
     pub(super) url: Option<&'a str>,
     pub(super) properties: &'a Properties,
-    /// The directory for the mark.
+    /// The directory of the marker file that records the store's URL.
     pub(super) dir: &'a Path,
 }
 
 impl Start<'_> {
-    /// Refuses a start with no store or another one than before. Returns whether it is the first
-    /// one with a store.
+    /// Fails if the store was removed or changed. Returns whether this is the first start with one.
     pub(super) fn check(&self) -> anyhow::Result<bool> {
         if let Some(url) = self.url {
             let needed = [(ENABLE, "true"), (URL, url), (CLASS, AIVEN_CLASS), ("remote.log.storage.manager.impl.prefix", "rsm.config.")];
@@ -74,7 +72,7 @@ impl Start<'_> {
         }
     }
 
-    /// Finds a wrong address, login or right, and a new cluster on the objects of another one.
+    /// Checks the store's address, credentials and permissions, and its owner for a new cluster.
     pub(super) fn try_store(&self, log_dirs: &[PathBuf], is_new_cluster: bool) -> anyhow::Result<()> {
         let settings = self.properties.iter().filter_map(|(key, value)| Some((key.strip_prefix("rsm.config.")?.to_owned(), value.clone())));
         let storage = RemoteStorage::from_config(AIVEN_CLASS, &settings.collect())?;
@@ -102,13 +100,13 @@ impl Start<'_> {
                     "{bucket} belongs to the cluster {owner}, and this is a new one: bring that back with {restore}, or use another prefix"
                 );
             }
-            // The probe needs the right to write.
+            // The probe also verifies write permission.
             bucket.honours_conditions().await?;
             Ok(())
         })
     }
 
-    /// Sets the mark, or removes it if the user has switched tiered storage off.
+    /// Writes the marker file, or removes it if tiered storage was disabled.
     pub(super) fn note(&self) -> anyhow::Result<()> {
         let mark = self.dir.join(MARK);
         let is_off = self.properties.get(ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));

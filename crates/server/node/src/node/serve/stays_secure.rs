@@ -1,6 +1,6 @@
-//! Keeps data that was served with `--secure` from being served to everybody by mistake.
+//! Prevents data that was served with `--secure` from accidentally being served unsecured.
 //!
-//! Such data has a mark, a file that Apache Kafka ignores. Former releases left none, so their data
+//! Such data has a marker file that Apache Kafka ignores. Former releases left none, so their data
 //! is recognised by the listeners with which the broker has last registered.
 
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub(super) fn is_marked(dir: &Path) -> bool {
     dir.join(MARK).exists()
 }
 
-/// Refuses a start that would open marked data. It changes no file.
+/// Rejects a start that would serve secured data without security. Changes no files.
 pub(super) fn check_node(options: &Options, config: &BrokerConfig) -> anyhow::Result<()> {
     match directories(config).find(|dir| is_marked(dir)) {
         Some(dir) if would_open(options, config) => bail!(refusal(dir, &certificates_of(dir))),
@@ -32,8 +32,8 @@ pub(super) fn check_node(options: &Options, config: &BrokerConfig) -> anyhow::Re
     }
 }
 
-/// Checks data without a mark, and sets or removes the mark. The node calls it when it has read its
-/// metadata, before it opens a port.
+/// Checks data without a marker file, and writes or removes the marker. The node calls it when it
+/// has read its metadata, before it opens a port.
 pub(super) fn note_node(
     options: &Options,
     config: &BrokerConfig,
@@ -57,7 +57,7 @@ pub(super) fn note_node(
     note(options, &config.metadata_log_dir, certificates)
 }
 
-/// Refuses a start that would open a node of `--nodes`, given its data and its last properties.
+/// Rejects an unsecured start of a previously secured node of `--nodes`.
 pub(super) fn check_cluster_node(options: &Options, cluster: &Path, data: &Path, properties: &Path) -> anyhow::Result<()> {
     let had_tls = std::fs::read_to_string(properties).is_ok_and(|text| text.contains("\nlisteners=SASL_SSL://"));
     if !options.secure && !options.insecure && data.exists() && (had_tls || is_marked(data)) {
@@ -78,7 +78,7 @@ pub(super) fn note(options: &Options, dir: &Path, certificates: Option<&Path>) -
     done.with_context(|| format!("cannot change {}", mark.display()))
 }
 
-/// Properties of the user's own are as good as `--secure` if they keep strangers out.
+/// Returns whether the node would be unsecured. Equivalent custom properties count as `--secure`.
 fn would_open(options: &Options, config: &BrokerConfig) -> bool {
     let needs_login = config.broker_listeners().all(|endpoint| endpoint.security_protocol.uses_sasl());
     let is_secured = config.has_secured_listener() && (config.authorizer.is_some() || needs_login);

@@ -1,4 +1,4 @@
-//! Starts with disks that have failed, were away, or have come back.
+//! Tests of broker startup with failed, missing or returning disks.
 
 use std::path::PathBuf;
 
@@ -34,7 +34,7 @@ impl Disks {
         it
     }
 
-    /// Makes the second directory fail when it is opened, or mends it.
+    /// Makes opening the second directory fail, or succeed again.
     fn set_broken(&self, is_broken: bool) {
         let lock = self.second.join(".lock");
         let changed =
@@ -51,7 +51,7 @@ fn replica(topic_id: Uuid, directory: Uuid, leader: i32) -> MetadataRecord {
 
 #[test]
 fn no_empty_log_replaces_one_on_a_disk_that_cannot_be_opened() {
-    // The controller knows the directory, has not been told yet, or has not been told of a move yet.
+    // The assigned directory is correct, not reported yet, or stale after a move.
     for (assigned, reported) in [(SECOND, None), (directory::UNASSIGNED, Some(directory::LOST)), (FIRST, Some(directory::LOST))] {
         let disks = Disks::with_records();
         disks.set_broken(true);

@@ -1,4 +1,4 @@
-//! What becomes of a log when the cluster takes its replica from a running broker.
+//! Tests of what happens to a log when its replica is reassigned from a running broker.
 
 use super::*;
 
@@ -23,7 +23,7 @@ fn adding(id: i32) -> MetadataRecord {
     PartitionChangeRecord { adding_replicas: Some(vec![id]), ..change(BROKER, &[BROKER]) }.into()
 }
 
-/// Lets this broker lead in epoch 3 and write a record. Returns whether the log is a stray after `history`.
+/// Leads in epoch 3 and writes a record. Returns whether the log is a stray after `history`.
 fn is_kept(history: impl FnOnce(&mut Fixture)) -> bool {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
@@ -35,7 +35,7 @@ fn is_kept(history: impl FnOnce(&mut Fixture)) -> bool {
     it.replicas.stray_bytes(dir.path(), false) > 0
 }
 
-/// As [`is_kept`], for a broker that reads the records at once and for one that reads them one by one.
+/// As [`is_kept`], with the records applied in one delta and one by one.
 fn is_kept_after(history: &[MetadataRecord]) -> [bool; 2] {
     [history.len(), 1].map(|size| is_kept(|it| history.chunks(size).for_each(|records| it.publish(records))))
 }

@@ -1,4 +1,4 @@
-//! When a follower leaves the ISR whose fetch session does not read the partition.
+//! Tests of ISR shrinking for a follower whose fetch session skips an idle partition.
 
 use ottla_wire::common::clock::{Clock, ManualClock};
 

@@ -1,6 +1,6 @@
-//! Plays random histories of a share partition and its coordinator: fetches, acknowledgements,
-//! expired locks, failed and lost writes, dead letters, retention, and crashes after which only the
-//! coordinator's log is left. If a check fails, its message contains the seed.
+//! A model test with random event sequences of a share partition and its coordinator: fetches,
+//! acknowledgements, expired locks, failed and lost writes, dead letters, retention, and crashes
+//! after which only the coordinator's log is left. If a check fails, its message contains the seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,8 +31,7 @@ struct World {
     shard_log: Vec<Entry>,
     /// Writes that are not answered yet, in their order.
     writes: Vec<Change>,
-    /// The member that has each record, as the members know it, and the time at which its lock
-    /// expires.
+    /// Each record's owner and lock expiry, as the members see them.
     held: BTreeMap<i64, (&'static str, u64)>,
     /// Records whose acceptance was reported to their member as persisted.
     accepted: BTreeSet<i64>,
@@ -221,8 +220,7 @@ impl World {
         self.append(effects);
     }
 
-    /// Sends the oldest writes as one. It succeeds, or fails, or reaches the coordinator but the
-    /// answer is lost.
+    /// Sends the oldest writes as one, which succeeds, fails, or loses its response.
     fn persist(&mut self) {
         let together = (1 + self.random.below(3) as usize).min(self.writes.len());
         if together == 0 {

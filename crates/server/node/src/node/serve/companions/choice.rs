@@ -38,7 +38,7 @@ pub(in crate::node::serve) struct Chosen {
     pub(super) companion: Companion,
     /// `HOST:PORT`.
     listen: String,
-    /// Whether the command line has its name, and not only `all`.
+    /// Whether the service was requested by name, rather than through `all`.
     is_named: bool,
     pub(super) properties: BTreeMap<String, String>,
 }
@@ -87,7 +87,7 @@ pub(in crate::node::serve) fn has_registry(chosen: &[Chosen]) -> bool {
 }
 
 impl Chosen {
-    /// Returns where the service listens, and the port that it leaves to another program.
+    /// Returns the service's address, and its default port if another program has taken that.
     pub(super) fn place(&self, in_container: bool) -> (String, Option<&str>) {
         let Some((host, port)) = self.listen.rsplit_once(':').filter(|_| !self.is_named) else { return (self.listen.clone(), None) };
         let addresses: &[&str] = match host {
@@ -98,7 +98,7 @@ impl Chosen {
         let is_taken = |host: &&str| TcpListener::bind(format!("{host}:{port}")).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
         let has_own_port = self.properties.contains_key("listeners") || self.properties.contains_key("port");
         let taken = (!has_own_port && addresses.iter().any(is_taken)).then_some(port);
-        // In a container a service takes "localhost" for all addresses. Only its name may ask for that.
+        // In a container, "localhost" binds all addresses, which `--with all` must not imply.
         let host = if in_container && self.companion.stays_on_localhost && host == "localhost" { "127.0.0.1" } else { host };
         (format!("{host}:{}", if taken.is_some() { "0" } else { port }), taken)
     }
@@ -116,7 +116,7 @@ pub(in crate::node::serve) fn take_from_file(chosen: &mut [Chosen], file: &mut P
                 _ => idle.push(key),
             }
         }
-        // The node would only warn of these as of any unknown key, and the port would be open.
+        // A misspelled security key would only warn, and leave the port open.
         let alike = [service.companion.name.replace('-', "."), service.companion.name.replace("sql", "ksql")];
         let login = |key: &str| Some(alike.iter().find_map(|name| key.strip_prefix(name))?.strip_prefix(".authentication.")?.to_owned());
         if let Some((key, rest)) = file.properties.keys().find_map(|key| Some((key, login(key)?))) {

@@ -1,5 +1,5 @@
-//! `ottla serve --with NAME`: the services beside a node. They start when it is ready, and stop before
-//! it does. [`choice`] reads which there are, and [`supervisor`] keeps the process of each running.
+//! `ottla serve --with NAME`: co-located services, which start after the node and stop before it.
+//! [`choice`] parses the option, and [`supervisor`] keeps each process running.
 //!
 //! Invariant: a service shares no descriptor, thread or memory with the broker.
 
@@ -35,24 +35,24 @@ const ALL_STOP_PATIENCE: Duration = Duration::from_secs(25);
 /// What the services get from their node.
 pub(super) struct Host<'a> {
     pub(super) bootstrap_servers: &'a str,
-    /// Those of `--secure`.
+    /// The certificates of `--secure`.
     pub(super) certificates: Option<&'a Directory>,
     pub(super) properties: &'a BTreeMap<String, String>,
     pub(super) json_log: bool,
 }
 
 struct Supervised {
-    /// Takes the time at which the process is killed.
+    /// Requests a stop, with the deadline at which the process is killed.
     stop: oneshot::Sender<Instant>,
     supervisor: JoinHandle<()>,
 }
 
-/// The services that run.
+/// The running co-located services.
 #[derive(Default)]
 pub(super) struct Companions {
     services: Vec<Supervised>,
     ready_lines: Vec<String>,
-    /// The runtime of the supervisors, and what ends it.
+    /// The supervisors' runtime, and its shutdown signal.
     thread: Option<(Handle, oneshot::Sender<()>)>,
 }
 
@@ -65,7 +65,7 @@ impl Companions {
             ..Surroundings::default()
         };
         let format = if host.json_log { LogFormat::Json } else { LogFormat::Text };
-        // All processes begin at once, and each waits for its turn.
+        // Spawn all processes at once. Each then waits for its signal to start serving.
         let mut turns = Vec::new();
         for service in chosen {
             let ((begin, begun), (told, ready), (stop, stopped)) = (oneshot::channel(), oneshot::channel(), oneshot::channel());
@@ -90,8 +90,8 @@ impl Companions {
         Ok(())
     }
 
-    /// Linux kills the processes when the thread ends that has started them. So they have one of their
-    /// own, which neither a hung disk nor a busy broker holds up.
+    /// Returns the supervisors' dedicated runtime. Linux kills the processes when their parent
+    /// thread exits, so they get their own, which a hung disk or busy broker cannot block.
     fn runtime(&mut self) -> anyhow::Result<Handle> {
         if let Some((handle, _)) = &self.thread {
             return Ok(handle.clone());

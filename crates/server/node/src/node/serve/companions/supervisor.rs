@@ -1,7 +1,6 @@
-//! Keeps the process of one service running: starts it, asks whether it answers, starts it again after
-//! growing pauses, and stops it.
+//! Supervises one service process: starts it, pings it, restarts it with backoff, and stops it.
 //!
-//! Invariant: no wait for the process is without a limit, so it cannot hold up the node's stop.
+//! Invariant: every wait for the process has a timeout, so it cannot block the node's shutdown.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
@@ -27,10 +26,10 @@ use super::STOP_PATIENCE;
 use crate::service_states;
 
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
-/// After a process has served for so long, the pauses begin again.
+/// The uptime after which the restart backoff is reset.
 const STEADY_AFTER: Duration = Duration::from_secs(60);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-/// Pings are counted and not timed, because the node may have been frozen together with the service.
+/// Missed pings are counted, not timed, because the node may have been frozen with the service.
 const SILENT_AFTER_PINGS: u32 = 3;
 const KILL_AFTER_PINGS: u32 = 30;
 /// How long a process may take to confirm that it stops, and to go after it was killed.
@@ -44,7 +43,7 @@ struct Process {
     child: Child,
     orders: mpsc::UnboundedSender<Order>,
     reports: Lines<BufReader<tokio::net::unix::OwnedReadHalf>>,
-    /// Writes the orders, for which a frozen process may have no room.
+    /// Writes commands in a separate task, because a frozen process may not drain its socket.
     _writer: JoinSet<()>,
 }
 
@@ -116,7 +115,7 @@ impl Supervisor {
         Supervisor { name, format, process: None, ready_at: None, first: None }
     }
 
-    /// The service starts when it has its surroundings. If that fails, it is not tried again.
+    /// Starts the service once its context arrives. A failed first start is not retried.
     pub(super) async fn run(
         mut self,
         surroundings: oneshot::Receiver<Surroundings>,
@@ -214,7 +213,7 @@ impl Supervisor {
                 Some(Report::Signalled) => {
                     sleep(SIGNAL_PATIENCE).await;
                     process.stop(Instant::now() + STOP_PATIENCE).await;
-                    return "a signal has asked it to".to_owned();
+                    return "it received a stop signal".to_owned();
                 }
                 Some(Report::Failed(reason)) => failure = Some(reason),
                 None => {
@@ -226,7 +225,7 @@ impl Supervisor {
     }
 }
 
-/// Lets the next process have the port and the link of this one.
+/// Makes a restarted process reuse this one's port and link.
 fn keep_address(surroundings: &mut Surroundings, ready: &Ready) {
     let is_own = ["listeners", "port"].iter().all(|key| !surroundings.properties.contains_key(*key));
     if let Some((host, (_, port))) = surroundings.listen.strip_suffix(":0").zip(ready.url.rsplit_once(':')).filter(|_| is_own) {
